@@ -78,7 +78,8 @@ func TestAuditLogRecordsChangesFailuresAndReads(t *testing.T) {
 	n.checkRejectionsAreAudited()
 }
 
-// checkLimitChangeAudited requires the intent and the outcome of lowering a limit from 41 to 17.
+// checkLimitChangeAudited requires two audit records for lowering a limit from 41 to 17: the one that is
+// written before the change (the intent) and the one that is written after it (the outcome).
 func checkLimitChangeAudited(t *testing.T, records []auditRecord) {
 	t.Helper()
 	index := slices.IndexFunc(records, func(r auditRecord) bool { return r.Reason == "case 5: they asked for less" && r.Phase == "intent" })
@@ -214,7 +215,8 @@ func (n *node) checkRejectionsAreAudited() {
 	n.mustRun("", "audit", "verify")
 }
 
-// fillAuditSegment writes audit records until the first segment is closed, and returns its path.
+// fillAuditSegment writes audit records until the first file (segment) of the audit log is full and closed,
+// and returns that file's path.
 func (n *node) fillAuditSegment() string {
 	n.t.Helper()
 	var left atomic.Int64
@@ -249,8 +251,9 @@ func (n *node) closedAuditSegment() (file string) {
 	return file
 }
 
-// auditTamperCases lists ways to tamper with a closed segment. first is the first record that no longer
-// verifies. edit receives the segment's lines and the index of the tenant's record 3.
+// auditTamperCases lists ways to tamper with a completed audit log file. In each case, first is the first
+// record that no longer verifies, and edit receives the file's lines and the index of the line that holds the
+// tenant's third record.
 var auditTamperCases = []struct {
 	name  string
 	first int
@@ -307,7 +310,7 @@ func TestEditedAuditLogIsDetected(t *testing.T) {
 	n.mustRun("", "audit", "verify") // The original file verifies again.
 }
 
-// A node replaces an edited audit segment with a peer's, and audits the repair.
+// A node replaces a tampered audit log file with another node's copy, and records the repair in the audit log.
 func TestEditedAuditLogIsRepairedFromPeers(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)

@@ -173,8 +173,8 @@ func TestLimitIsExactAcrossNodesAndFailover(t *testing.T) {
 	}
 }
 
-// A node that is suspended for longer than its lease makes no upstream call and writes no record
-// of the old epoch when it resumes.
+// A node is paused for longer than its lease, its time-limited right to serve tenants. When it resumes, it
+// must neither call a provider nor write a record for the tenant that another node has taken over.
 func TestResumedNodeIsFenced(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
@@ -198,9 +198,10 @@ func TestResumedNodeIsFenced(t *testing.T) {
 	c.checkServedOnce("bank", tr)
 }
 
-// The other nodes die, and the tenant's node calls the provider under its remaining lease without
-// being able to replicate the intents. It then dies too, and the others take over. When it
-// returns, each of those calls is billed exactly once, even though the tenant is hibernating.
+// The other nodes die. Until its lease expires, the tenant's node keeps calling the provider, but cannot
+// replicate its records of those calls. It then dies too, and the others restart and take over. When it
+// returns, each of those calls is billed exactly once, even though the tenant is idle and has no running
+// worker.
 func TestUnreplicatedCallsAreBilledWhenTheirNodeReturns(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)

@@ -40,7 +40,7 @@ func TestDemoEventsAppearInTop(t *testing.T) {
 		return found
 	}
 	piped := func() string { return n.mustRun("", "top") }
-	// Waiting in steps gives a slow machine a full timeout for each.
+	// Wait for a growing request count in three steps, so that a slow machine gets a full timeout for each.
 	for _, requests := range []string{`\d+`, `[7-9]|\d\d+`, `1[4-9]|[2-9]\d|\d{3,}`} {
 		shows(`\ninitech +\S+ +\S+ +(`+requests+`) `, piped)
 	}

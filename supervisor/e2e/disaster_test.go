@@ -33,7 +33,8 @@ func (c *cluster) follower() *node {
 	return found
 }
 
-// mergedWith returns the combined outcomes of stopped traffic.
+// mergedWith returns the request outcomes of tr combined with those of more. All their clients must have
+// stopped.
 func (tr *traffic) mergedWith(more ...*traffic) *traffic {
 	sum := &traffic{}
 	for _, t := range append(more, tr) {
@@ -44,7 +45,8 @@ func (tr *traffic) mergedWith(more ...*traffic) *traffic {
 	return sum
 }
 
-// killWorkerRepeatedly kills the tenant's worker, and waits for tr to be served again each time.
+// killWorkerRepeatedly kills the tenant's worker the given number of times. After each kill, it waits until
+// the background clients in tr get responses again.
 func (c *cluster) killWorkerRepeatedly(tenant string, times int, tr *traffic) {
 	c.t.Helper()
 	for range times {
@@ -56,10 +58,10 @@ func (c *cluster) killWorkerRepeatedly(tenant string, times int, tr *traffic) {
 	}
 }
 
-// A snapshot from many worker epochs ago is restored through a follower, so the journal's replicas
-// have newer epochs than the cluster state. The tenant is served anyway and loses no record. The
-// ledger commits the later receipts again, exactly once, including those of a key that the
-// snapshot does not contain.
+// A snapshot that was saved many worker restarts ago is restored through a Raft follower. The copies of the
+// tenant's journal are then from newer worker generations (epochs) than the cluster state knows. The tenant is
+// served anyway and loses no record. Usage since the snapshot is billed again exactly once, including that of
+// an API key that the snapshot does not contain.
 func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
@@ -77,9 +79,9 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	tr := startTraffic(c.nodes, 1, key.Key, chatBody("[[up in=3 out=5]]"))
 	lateTraffic := startTraffic(c.nodes[:1], 1, late.Key, chatBody("[[up in=3 out=5]]"))
 	c.killWorkerRepeatedly("bank", 2, tr)
-	origin := c.workerNode("bank").ID // The snapshot has the same placement.
+	origin := c.workerNode("bank").ID // The snapshot also assigns the tenant to this node.
 	c.runningNode().mustRun("", "cluster", "drain", origin, "--wait")
-	c.killWorkerRepeatedly("bank", 2, tr) // The original node does not see these epochs.
+	c.killWorkerRepeatedly("bank", 2, tr) // The tenant's original node does not learn of these worker restarts.
 	for range 15 {
 		c.runningNode().mustRun("", "tenant", "suspend", "bank")
 		c.runningNode().mustRun("", "tenant", "resume", "bank")
@@ -199,7 +201,7 @@ func (n *node) tryChat(key testbed.APIKey) error {
 	return nil
 }
 
-// waitUntilReplicated waits until no journal is under-replicated and every node has a replica.
+// waitUntilReplicated waits until every tenant journal has enough copies and every node stores a copy.
 func (c *cluster) waitUntilReplicated() {
 	c.t.Helper()
 	eventually(c.t, "all journals are replicated", func() error {

@@ -57,7 +57,7 @@ func TestPrivateProviderAddressesAreNotDialed(t *testing.T) {
 	} {
 		for _, private := range []bool{false, true} {
 			if private && host != "169.254.169.254" && host != "0.0.0.0" && host != "[64:ff9b::7f00:1]" {
-				continue // allow_private permits these.
+				continue // The provider setting allow_private permits these addresses.
 			}
 			name := fmt.Sprintf("p%d-%t", i, private)
 			r := n.run(fmt.Sprintf(`kind: Provider

@@ -38,7 +38,7 @@ func TestErasureResumesAfterCrashes(t *testing.T) {
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 9: the court has it", "--release")
 	n.expectFailure(2, "--reason", "tenant", "delete", "fraud", "--yes")
 
-	// The erasure waits for the export, but the keys are already revoked.
+	// The erasure waits until the tenant's data export is downloaded, but its API keys are already revoked.
 	n.mustRun("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--recipient", recipient, "--yes")
 	id := n.waitForErasureStep("fraud", "export").ID
 	n.chat(401, key.Key, chatBody("x"))
@@ -48,7 +48,7 @@ func TestErasureResumesAfterCrashes(t *testing.T) {
 	}
 	n.chat(401, key.Key, chatBody("x"))
 
-	// A hold that is placed now stops the next step, even after a crash.
+	// A legal hold that is placed now stops the next step of the erasure, even after a crash.
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 10: another court")
 	file := filepath.Join(n.Dir, "fraud.tar.age")
 	n.mustRun("", "tenant", "export", "fraud", "--recipient", recipient, "-f", file)
@@ -93,8 +93,8 @@ func TestErasureResumesAfterCrashes(t *testing.T) {
 	}
 }
 
-// An erasure cannot finish while a node that has the key share is down, even across leader changes.
-// It finishes when the node returns.
+// Erasing a tenant cannot finish while a node that stores a part of the tenant's encryption key (its key
+// share) is down, even across leader changes. It finishes when the node returns.
 func TestErasureWaitsForEveryNode(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)

@@ -269,8 +269,8 @@ func (c *cluster) searchDataDirs(needles map[string][]byte) (traces []string) {
 	return traces
 }
 
-// backUpTenantFiles copies the tenant's directory on every node into backupDir: the journal and the
-// request log on the owner, and the replicas on the others.
+// backUpTenantFiles copies the tenant's directory on every node into backupDir: the journal and the request
+// log on the node that runs the tenant's worker, and their copies on the other nodes.
 func (c *cluster) backUpTenantFiles(tenant string) {
 	c.t.Helper()
 	for _, n := range c.nodes {

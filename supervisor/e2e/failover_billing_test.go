@@ -18,7 +18,7 @@ func TestFailoverBillMatchesProviderCharges(t *testing.T) {
 	read := func(r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }
 	faults := map[string]struct {
 		serve   http.HandlerFunc // nil means that the port is closed
-		unknown int64            // requests that the provider may have charged
+		unknown int64            // number of requests that the failing provider may have charged for
 	}{
 		"unreachable": {nil, 0},
 		"overloaded":  {func(w http.ResponseWriter, r *http.Request) { read(r); w.WriteHeader(503) }, 0},

@@ -93,7 +93,7 @@ func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 	red := first.createTenant("red", "{}", startUpstream(t))
 	first.chat(200, red.Key, chatBody("x"))
 
-	// Leases are renewed with the leader, so the leader must be at one end of the flood.
+	// Nodes renew their leases with the Raft leader, so the flood must use a link to or from the leader.
 	s, err := first.CLI().ClusterStatus()
 	requireNoError(t, err)
 	entryNode := c.nodes[0]

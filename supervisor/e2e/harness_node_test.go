@@ -51,7 +51,7 @@ var sharedNode struct {
 	once    sync.Once
 	node    *testbed.Node
 	err     error
-	tenants atomic.Int64 // number of tenant names handed out
+	tenants atomic.Int64 // number of tenant names that sharedDevNode has returned
 }
 
 // sharedDevNode returns a view of a `bulkhead dev` that many tests use at once, and a tenant name that

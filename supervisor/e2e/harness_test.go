@@ -49,8 +49,8 @@ func programPath(name string) string {
 	return path
 }
 
-// programDir returns the directory that holds the supervisor, the worker and every other program
-// that has been built so far.
+// programDir returns the directory that holds the binaries under test: bulkhead, its worker and every other
+// program that has been built so far.
 func programDir() string { return filepath.Dir(programPath("bulkhead")) }
 
 // longParallelTest skips the test under -short and otherwise runs it in parallel with others.

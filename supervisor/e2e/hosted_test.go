@@ -17,7 +17,7 @@ import (
 	"github.com/openai/openai-go/v3"
 )
 
-// startHostingNode starts a node that may run the fake model server as an engine.
+// startHostingNode starts a node that is configured to run self-hosted models with the fake model server.
 func startHostingNode(t *testing.T) *node {
 	t.Helper()
 	n := startServer(t, "engines: ["+programDir()+"]")
@@ -33,8 +33,8 @@ func (n *node) skipUnlessCanHost() {
 	}
 }
 
-// createHostingTenant creates a tenant with the hosted model "notes", which responds with the text
-// "the notes of <tenant>". See applyHostedModel for options and more.
+// createHostingTenant creates a tenant with the self-hosted model "notes", which responds with the text "the
+// notes of <tenant>". The parameters options and more are passed to applyHostedModel.
 func (n *node) createHostingTenant(tenant, options, more string) testbed.APIKey {
 	n.t.Helper()
 	key := n.createTenant(tenant, "{}", nil)
@@ -43,8 +43,9 @@ func (n *node) createHostingTenant(tenant, options, more string) testbed.APIKey 
 	return key
 }
 
-// applyHostedModel applies the model "notes" with its claim and route. options holds YAML list
-// items for the server's command line, each followed by a comma. more is appended to the spec.
+// applyHostedModel applies the manifests of the self-hosted model "notes", its CPU and memory reservation
+// (SliceClaim) and its route. options holds YAML list items for the server's command line, each followed by a
+// comma. more is appended to the model's spec.
 func (n *node) applyHostedModel(tenant, options, more string) {
 	n.t.Helper()
 	n.apply(`kind: SliceClaim

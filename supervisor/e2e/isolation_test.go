@@ -109,7 +109,7 @@ func TestFullJournalRejectsOnlyItsTenant(t *testing.T) {
 	pair := setUpTwoTenants(t, n)
 	pid := pair.onlyProcess(testbed.WorkerTitle + "blue")
 
-	// A running request prevents the journal from dropping any later record.
+	// While this request runs, the journal cannot delete its record or any later one to free space.
 	running := pair.openStream(pair.red.Key, chatBody("[[up gate=slow]]", `"stream":true`, `"max_tokens":100`))
 	running.nextEvent()
 	// Rejected requests fill the journal without calling the upstream.
@@ -134,7 +134,7 @@ func TestFullJournalRejectsOnlyItsTenant(t *testing.T) {
 
 	pair.redUpstream.Gate("slow").Release()
 	running.requireComplete()
-	for range 50 { // These need more space than the finished stream has freed.
+	for range 50 { // These requests need more journal space than the finished stream has freed.
 		eventually(t, "the journal frees space", func() error { return pair.tryChat(pair.red) })
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// issuedKey is the JSON output of the commands that create, rotate or unwrap a key.
+// issuedKey is the JSON output of the commands that create an API key, rotate it, or fetch it from a one-time
+// link.
 type issuedKey struct {
 	ID, Key   string
 	LinkToken string `json:"link_token"`
@@ -23,9 +24,9 @@ func (n *node) issueKey(args ...string) issuedKey {
 	return decode[issuedKey](n.t, n.mustRun("", append(args, "-o", "json")...))
 }
 
-// The test follows API keys on three nodes through a one-time link, source restrictions, rotation
-// with an overlap, revocation during a stream, and the report of orphans. No secret may appear in
-// any error, log, metric or export.
+// The test follows API keys on three nodes through delivery by a one-time link, client address restrictions,
+// rotation with an overlap, revocation during a stream, and the report of unused and expired keys. No secret
+// may appear in any error, log, metric or export.
 func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
@@ -55,7 +56,7 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	}
 	first.checkLinkUsesAudited()
 
-	// A source restriction applies to the real client address.
+	// A key's list of allowed source addresses is checked against the real client address.
 	near, far := first.issueKey(append(create, "--source", "127.0.0.0/8")...), first.issueKey(append(create, "--source", "192.0.2.0/24")...)
 	for _, n := range c.nodes {
 		ask(200, n, near.Key)
@@ -112,7 +113,7 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	upstream.Gate("bystander").Release()
 	bystander.requireComplete()
 
-	// Unused and expired keys are reported as orphans.
+	// Unused and expired keys are listed by `get orphans`.
 	orphans := first.mustRun("", "get", "orphans", "--tenant", "fraud", "--unused-days", "0", "-o", "json")
 	for _, want := range []string{far.ID, `"never_used"`, brief.ID, "expired"} {
 		if !strings.Contains(orphans, want) {

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// shareFile returns the path of the tenant's key share on the node.
+// shareFile returns the path of the file in which the node stores the tenant's key share, a secret that is
+// needed to decrypt the tenant's data.
 func (n *node) shareFile(tenant string) string {
 	n.t.Helper()
 	file, err := n.findShare(tenant)
@@ -25,7 +26,8 @@ func (n *node) findShare(tenant string) (string, error) {
 	return strings.Join(found, ""), err
 }
 
-// waitForShare waits until the tenant's key share file has the content good on all given nodes.
+// waitForShare waits until, on all given nodes, the file with the tenant's key share (a secret that is needed
+// to decrypt its data) contains exactly the bytes in good.
 func waitForShare(t testing.TB, tenant string, good []byte, nodes ...*node) {
 	t.Helper()
 	eventually(t, "the key share is intact on every node", func() error {
@@ -46,7 +48,8 @@ func waitForShare(t testing.TB, tenant string, good []byte, nodes ...*node) {
 	})
 }
 
-// Two of three nodes repair a damaged key share in the background, so the third may then be lost.
+// Two of three nodes have a damaged copy of a tenant's key share, a secret that is needed to decrypt its data.
+// They repair their copies in the background, so the third node may then be lost.
 func TestDamagedKeySharesAreRepaired(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
@@ -71,8 +74,8 @@ func TestDamagedKeySharesAreRepaired(t *testing.T) {
 	eventually(t, "the tenant is served by the others", func() error { return others[0].tryChat(key) })
 }
 
-// Nodes are replaced one by one, but the new nodes cannot store a tenant's key share. The cluster
-// reports that, and refuses to remove the last node that has the share.
+// Nodes are replaced one by one, but the new nodes cannot store a tenant's key share, a secret that is needed
+// to decrypt its data. The cluster reports that, and refuses to remove the last node that has the share.
 func TestLastNodeWithKeyShareCannotBeRemoved(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
@@ -92,7 +95,8 @@ func TestLastNodeWithKeyShareCannotBeRemoved(t *testing.T) {
 		block := filepath.Join(fresh.DataDir, "shares", filepath.Base(file))
 		c.nodes[1+i] = fresh
 		c.addWithoutStarting(fresh)
-		requireNoError(t, os.MkdirAll(block, 0o700)) // A directory prevents storing the share.
+		// A directory at this path keeps the node from writing the key share file.
+		requireNoError(t, os.MkdirAll(block, 0o700))
 		fresh.start()
 		blocked = append(blocked, block)
 		eventually(t, "the new node has everything except the share", func() error {

@@ -63,8 +63,8 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 // launchFinding is one element of `doctor --launch -o json`.
 type launchFinding struct{ Team, Env, Check, Result, Why string }
 
-// The launch check passes for two ready teams and leaves nothing behind except its requests. The
-// test then breaks one thing at a time, and the check must name it.
+// The go-live check, `doctor --launch`, passes for two correctly configured teams and leaves nothing behind
+// except its requests. The test then breaks one thing at a time, and the check must name it.
 func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
@@ -126,7 +126,8 @@ func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 	n.expectFailure(2, "--yes", "doctor", "--launch", "--team", "fraud/app")
 }
 
-// runLaunchCheck checks both teams and requires the exit status code.
+// runLaunchCheck runs `doctor --launch` for both test teams, requires it to exit with code, and returns its
+// findings.
 func (n *node) runLaunchCheck(code int) []launchFinding {
 	n.t.Helper()
 	result := n.run("", "doctor", "--launch", "--team", "fraud/app", "--team", "risk/shop", "--yes", "-o", "json")

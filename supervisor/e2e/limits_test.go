@@ -106,7 +106,8 @@ spec:
     - {provider: echo, model: echo, per: 1000, input: "1", output: "1"}
 `
 
-// upstreamPrice extends echoPriceBook. It is valid only once a provider "up" exists.
+// upstreamPrice is a price list entry to append to echoPriceBook. It is valid only once a provider "up"
+// exists.
 const upstreamPrice = `    - {provider: up, model: upstream-model, per: 1000, input: "1", output: "1"}
 `
 
@@ -156,8 +157,8 @@ func TestTokenLimitIsExact(t *testing.T) {
 	n.apply(echoRoute)
 	for _, c := range []struct {
 		model string
-		one   int64 // tokens of one request
-		kept  int64 // largest reservation that an aborted request can retain
+		one   int64 // number of tokens that one request uses
+		kept  int64 // most tokens that an aborted request can count against the limit
 		body  func(i int, stream bool) string
 	}{
 		{"echo", 6, 6, func(_ int, stream bool) string {
@@ -192,8 +193,8 @@ func TestTokenLimitIsExact(t *testing.T) {
 	}
 }
 
-// exhaustLimit sends requests until one is rejected permanently. That uses up the reservations that
-// aborted requests have released.
+// exhaustLimit sends requests until one is rejected permanently. That uses up the part of the limit that
+// aborted requests had reserved and then given back.
 func (n *node) exhaustLimit(key testbed.APIKey, body string) {
 	n.t.Helper()
 	for range 1000 {
@@ -204,9 +205,9 @@ func (n *node) exhaustLimit(key testbed.APIKey, body string) {
 	n.t.Error("no request was rejected permanently")
 }
 
-// checkTokenLimitExhausted requires the tenant to have used at most limit tokens, and to have no room
-// for another request of one tokens. An interrupted request counts with its entire reservation,
-// which is between one and kept tokens.
+// checkTokenLimitExhausted requires the tenant to have used at most limit tokens, and to have no room for
+// another request. The parameter one is the number of tokens per request. An interrupted request counts with
+// all the tokens that were reserved for it: at least one and at most kept.
 func checkTokenLimitExhausted(t *testing.T, n *node, tenant string, limit, one, kept int64) {
 	t.Helper()
 	var served, broken int64
@@ -329,7 +330,8 @@ func TestLimitsApplyAtEveryScope(t *testing.T) {
 				s.countByStatus[n.post(other.Key, "chat/completions", echoBody("a b")).Status]++
 				most := 12
 				if kind == "burst" {
-					most += int(time.Since(begun) / (time.Minute / 24)) // The steady rate keeps refilling.
+					// The rate limiter admits more requests as time passes.
+					most += int(time.Since(begun) / (time.Minute / 24))
 				}
 				if servedInBurst < 12 || s.countByStatus[200] > most || s.countByStatus[200]+s.countByStatus[429] != 61 {
 					t.Errorf("statuses %v, codes %v", s.countByStatus, s.countByErrorCode)

@@ -62,7 +62,8 @@ var sensitiveValueGenerators = []func(r *rand.Rand) string{
 		n := r.IntN(1e8)
 		return fmt.Sprintf("%08d%c", n, "TRWAGMYFPDXBNJZSQVHLCKE"[n%23]) // Spain's DNI
 	},
-	func(r *rand.Rand) string { return fmt.Sprintf("N%08d", r.IntN(1e8)) }, // passport number, which needs the preceding word
+	// Passport number, which is detected only after a keyword.
+	func(r *rand.Rand) string { return fmt.Sprintf("N%08d", r.IntN(1e8)) },
 	func(r *rand.Rand) string { return fmt.Sprintf("ghp_%018x%018x", r.Uint64(), r.Uint64()) },
 }
 
@@ -144,7 +145,8 @@ func (p *quotingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// plantedBodies has request templates for each endpoint, with the placeholders TEXT and STREAM.
+// plantedBodies holds the request templates, for each endpoint, into which the test inserts sensitive values.
+// They have the placeholders TEXT and STREAM.
 var plantedBodies = []struct{ endpoint, body string }{
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"TEXT"}]}`},
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"x"},{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{\"a\":\"TEXT\"}"}}]},{"role":"tool","tool_call_id":"c","content":"TEXT"}]}`},
@@ -235,7 +237,7 @@ func TestMaskedValuesNeverLeaveTheWorker(t *testing.T) {
 		if found := sent["bank"].findIn(read("bank")); len(found) > 0 {
 			t.Errorf("%s has %d values of the tenant with masking: %v", place, len(found), found)
 		}
-		// Allow for duplicate values.
+		// Only 99% must be found, because the random values may contain duplicates.
 		if found := sent["open"].findIn(read("open")); strings.HasSuffix(place, "log") && len(found) < values*99/100 {
 			t.Errorf("the search finds %d of %d values in %s of the tenant without masking: it proves nothing", len(found), values, place)
 		}

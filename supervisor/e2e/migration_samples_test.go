@@ -110,8 +110,8 @@ func (n *node) importLiteLLM(from, tenant, hash string) (team, keys string) {
 	return n.mustRun("", args...), keys
 }
 
-// manifestsFromGuide is like importLiteLLM for the manifests in a migration guide. They are empty
-// if the guide uses commands instead.
+// manifestsFromGuide returns the manifests that the migration guide at page shows, and the path of a key file
+// that holds one API key with the given hash. The manifests are empty if the guide uses commands instead.
 func manifestsFromGuide(t *testing.T, page, tenant, hash string) (team, keys string) {
 	text, err := os.ReadFile(page)
 	requireNoError(t, err)
@@ -135,8 +135,8 @@ spec: {owner: o@bank.example}
 	return team, keys
 }
 
-// checkMigration points the providers in the manifests team at the URL up, applies them, imports the
-// key file, and calls each model with the key old.
+// checkMigration applies the YAML manifests in team, with every provider pointed at the URL upstream. It then
+// imports the key file keys, and calls each model with old, the client's API key from the previous gateway.
 func (n *node) checkMigration(team, keys, old, upstream string, secrets map[string]string) {
 	n.t.Helper()
 	objects, err := documents.Objects("team", strings.NewReader(team))

@@ -66,7 +66,8 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 	if row.Served != 3 || row.Failed != 2 || row.TimedOut != 1 || row.Cancelled != 1 || row.RefusedLimit != 1 || row.RefusedPolicy != 1 {
 		t.Errorf("usage is %+v", row)
 	}
-	// An unknown charge is reported separately with an upper bound, and is not part of the sum.
+	// If it is unknown whether the provider charged for a request, the report shows its maximum cost
+	// separately and leaves it out of the total.
 	if record := n.waitForLogRecord("bank", cut.RequestID()); record.Outcome != "failed" || record.Code != "upstream_interrupted" {
 		t.Errorf("log record is %+v", record)
 	}

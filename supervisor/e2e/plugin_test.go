@@ -70,7 +70,7 @@ func TestReplacedPluginFileIsNotExecuted(t *testing.T) {
 	n, upstream := startDevNode(t), startUpstream(t)
 	binary := programPath("bulkhead-provider-openai")
 	n.mustRun("", "plugin", "add", "openai", binary)
-	// This evicts the first plugin from the node's memory.
+	// Adding a second plugin evicts the first one's binary from the node's in-memory cache.
 	n.mustRun("", "plugin", "add", "newer", programPath("bulkhead-provider-echo"))
 	content, err := os.ReadFile(binary)
 	requireNoError(t, err)

@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// The worker exchanges the provider's client secrets for access tokens through the egress broker.
-// The second secret is rejected once, which does not affect clients.
+// The worker exchanges the provider's OAuth client secrets for access tokens, over connections that the
+// supervisor opens for it. The second secret is rejected once, which does not affect clients.
 func TestWorkerExchangesClientSecretForAccessToken(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)

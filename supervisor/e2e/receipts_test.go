@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A receipt that the journal has dropped can still be proven from the encrypted archive. The archive
-// is deleted together with the tenant.
+// A request's billing record (receipt) that has been deleted from the tenant's journal can still be proven
+// from the encrypted archive. The archive is deleted together with the tenant.
 func TestReceiptsOutliveTheJournal(t *testing.T) {
 	longParallelTest(t)
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)
@@ -34,7 +34,7 @@ func TestReceiptsOutliveTheJournal(t *testing.T) {
 	})
 	segments := func() []string { return files("tenants/red/data/journal/*") }
 	oldest := segments()[0]
-	n.stop() // This writes a checkpoint, before which the journal may drop records.
+	n.stop() // Stopping writes a checkpoint, which lets the journal delete the earlier records.
 	n.start()
 	eventually(t, "the journal drops its beginning", func() error {
 		some()

@@ -137,8 +137,8 @@ func TestRemovedNodeExitsPermanently(t *testing.T) {
 	gone.expectFailure(4, "", gone.Args...)
 }
 
-// Two tenants' journals are damaged beyond repair, which `tenant list` reports. One tenant continues
-// with a new journal and its old bill; the other is erased.
+// Two tenants' journals are damaged beyond repair, which `tenant list` reports. After `tenant renew`, one
+// tenant continues with an empty journal and keeps its billed usage. The other tenant is deleted.
 func TestTenantWithDamagedJournalCanBeRenewedOrErased(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)

@@ -134,8 +134,8 @@ func checkNoSecrets(t *testing.T, place string, content []byte, secrets map[stri
 	}
 }
 
-// Only the owner can read files or write directories below the data directory, and workers cannot
-// dump core.
+// Only the Unix user who owns the data directory can read files or write directories below it, and workers
+// cannot dump core.
 func TestDataFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// Receipts that are still in the worker when their provider is renamed must be billed under the old
-// name, whatever the size of the cluster.
+// A provider is renamed while the worker still holds usage records that it has not sent to the ledger. They
+// must be billed under the old name, whatever the size of the cluster.
 func TestUsageKeepsTheNameOfADeletedProvider(t *testing.T) {
 	check := func(t *testing.T, n *node) {
 		upstream := startUpstream(t)
@@ -94,7 +94,8 @@ func TestSingleNodeKeepsItsWorkersAfterAStall(t *testing.T) {
 	worker := n.onlyProcess(testbed.WorkerTitle + "bank")
 
 	n.signalAll(syscall.SIGSTOP)
-	time.Sleep(lease.TTL + lease.Margin + time.Second) // the stall under test
+	// The processes stay stopped for longer than a node's lease lasts.
+	time.Sleep(lease.TTL + lease.Margin + time.Second)
 	n.signalAll(syscall.SIGCONT)
 
 	n.chat(200, key.Key, chatBody("after"))

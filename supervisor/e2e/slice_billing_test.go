@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// sliceUsageRow is a row of the usage report that includes the time for which a slice was held.
+// sliceUsageRow is a row of the usage report that includes the time for which a slice, a reserved share of a
+// GPU or CPU, was held.
 type sliceUsageRow struct {
 	Project, Model, Profile string
 	Requests, Unpriced      int64
 	HeldMS                  int64 `json:"held_ms"`
 }
 
-// A claimed slice is billed by time even if no model runs on it, and does not count as a request.
-// Killing the node neither loses nor duplicates the time measured so far.
+// A reserved share of a GPU or CPU (a slice) is billed by time even if no model runs on it, and does not count
+// as a request. Killing the node neither loses nor duplicates the time measured so far.
 func TestClaimedSliceIsBilledByTime(t *testing.T) {
 	longParallelTest(t)
 	n := startDevNode(t)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A claim's slice is on its tenant's node. When the tenant moves, the claim is bound again there, and
-// the time on each node is billed exactly once.
+// A tenant's reserved share of a GPU or CPU (its slice) is on the node that runs the tenant. When the tenant
+// moves, it gets a slice on the new node, and the time on each node is billed exactly once.
 func TestSliceClaimMovesWithItsTenant(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
@@ -44,7 +44,8 @@ func TestSliceClaimMovesWithItsTenant(t *testing.T) {
 	})
 }
 
-// waitForSliceOn waits until the only slice in the cluster is ready on the given node.
+// waitForSliceOn waits until the cluster's only slice, a reserved share of a GPU or CPU, is ready on the given
+// node.
 func (c *cluster) waitForSliceOn(node string) {
 	c.t.Helper()
 	eventually(c.t, "the slice is ready on "+node, func() error {

@@ -117,8 +117,8 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	}
 }
 
-// Every kind of invalid token gets 401 on both ports and never reaches the upstream. A valid token is
-// served and logged under the user's request scope.
+// Every kind of invalid token gets 401 on the inference and admin ports and never reaches the upstream. A
+// valid token is served, and its request is logged for the user.
 func TestForgedUserTokensAreRejected(t *testing.T) {
 	longParallelTest(t)
 	users := []string{"dan@fraud.example", "ruth@risk.example"}

@@ -60,7 +60,8 @@ func TestIdleStreamSendsKeepAliveComments(t *testing.T) {
 	s.requireComplete()
 }
 
-// Reapplying a tenant repeatedly during a burst does not reset its counters.
+// Applying a tenant's manifest repeatedly during a burst of requests does not reset the counters of its
+// limits.
 func TestApplyUnderLoadKeepsLimitCounters(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)

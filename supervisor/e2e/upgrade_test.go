@@ -12,8 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// buildNextRelease builds a supervisor that supports one more feature level and requires it for join
-// tokens, as a future release might. It returns the program's path.
+// buildNextRelease simulates a future release. It builds a supervisor that supports the next feature level
+// (the cluster-wide version number that enables new features) and requires that level for join tokens. It
+// returns the program's path.
 func buildNextRelease(t testing.TB) string {
 	t.Helper()
 	root, err := filepath.Abs(filepath.Join("..", ".."))

@@ -7,7 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// slowReceiptsConfig delays receipts for so long that only an explicit flush gets them into a report.
+// slowReceiptsConfig makes workers send their usage records so rarely that only an explicit flush gets them
+// into a report.
 const slowReceiptsConfig = "worker: {receipt_interval: 60s}"
 
 // requireUsageNow requests one usage report, which must already have the tenant's requests.
@@ -22,7 +23,8 @@ func (n *node) requireUsageNow(tenant string, requests int64, more ...string) {
 	n.t.Fatalf("want %d requests of %s, the report has %+v", requests, tenant, rows)
 }
 
-// A usage report flushes pending receipts, and one hanging worker does not hold back those of others.
+// Requesting a usage report makes the workers send their pending usage records. One hanging worker does not
+// hold back the records of other workers.
 func TestUsageReportIncludesLatestRequests(t *testing.T) {
 	t.Parallel()
 	n, upstream := startServer(t, slowReceiptsConfig), startUpstream(t)

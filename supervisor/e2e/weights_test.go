@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// writeModelFile writes a safetensors file with one tensor of data bytes into a new directory. It
-// returns the directory and the file's SHA-256 digest and content.
+// writeModelFile writes a safetensors file with one tensor into a new directory. data is the tensor's size in
+// bytes. It returns the directory and the file's SHA-256 digest and content.
 func writeModelFile(t testing.TB, data int) (dir, digest string, content []byte) {
 	t.Helper()
 	header := fmt.Sprintf(`{"a":{"dtype":"U8","shape":[%d],"data_offsets":[0,%d]}}`, data, data)

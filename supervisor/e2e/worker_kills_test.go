@@ -40,7 +40,8 @@ func TestQueuedRequestsSurviveWorkerKills(t *testing.T) {
 	for i := range kills {
 		pid := n.onlyProcess(testbed.WorkerTitle + "bank")
 		send(fmt.Sprint(i, " before"), "")
-		time.Sleep(time.Duration(i) * 100 * time.Microsecond) // Each round kills at a later stage.
+		// Each round kills the worker a little later in the request.
+		time.Sleep(time.Duration(i) * 100 * time.Microsecond)
 		killProcess(t, pid)
 		send(fmt.Sprint(i, " after"), "")
 		send(fmt.Sprint(i, " after, large"), large)
@@ -60,7 +61,7 @@ func TestQueuedRequestsSurviveWorkerKills(t *testing.T) {
 		case sent[name] > 1:
 			t.Errorf("request %s reached the provider %d times", name, sent[name])
 		case resp.Status == 502 && resp.ErrorCode() == "upstream_outcome_unknown" && strings.Contains(name, "before"):
-			unknown++ // Its intent was already journaled.
+			unknown++ // The worker had already recorded that it was about to call the provider.
 		case resp.Status != 200 || sent[name] != 1:
 			t.Errorf("request %s reached the provider %d times: %s", name, sent[name], resp)
 		}

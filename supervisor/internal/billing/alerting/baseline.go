@@ -15,8 +15,9 @@ const historyDays = 8 * 7
 const recentDays = 4 * 7
 
 const (
-	// maxSteadyDeviation is the largest Baseline.LogDeviation at which spending counts as steady. The
-	// rule "unusual" applies only to subjects with steady spending.
+	// maxSteadyDeviation is the largest day-to-day variation of cost (Baseline.LogDeviation) at which spending
+	// counts as steady. The alert rule "unusual" applies only to tenants and service accounts with steady
+	// spending.
 	maxSteadyDeviation = 0.3
 	// unusualSigmas is the number of standard deviations above the median at which a cost is unusual.
 	unusualSigmas = 4
@@ -24,16 +25,16 @@ const (
 	madToSigma = 1.4826
 )
 
-// DailyUsage is the usage of one subject on one day.
+// DailyUsage is one day's usage of a Subject, such as a tenant, an API key or a model.
 type DailyUsage struct {
 	Cost     float64
 	Requests int64
 	Served   int64
-	Failed   int64     // including timeouts
-	Refused  int64     // rejected by a limit
-	Retried  int64     // additional upstream attempts
-	Unpriced int64     // charges without a price
-	Unknown  int64     // attempts that the provider may or may not charge for
+	Failed   int64     // number of failed requests, including timeouts
+	Refused  int64     // number of requests that a limit rejected
+	Retried  int64     // number of additional upstream attempts
+	Unpriced int64     // number of charges for which no price was configured
+	Unknown  int64     // number of attempts that the provider may or may not charge for
 	Input    int64     // input tokens
 	Hours    [24]int64 // requests per hour of the day
 }
@@ -88,12 +89,12 @@ func (u *DailyUsage) offHoursRequests(usual uint32) (n int64, first int) {
 	return n, first
 }
 
-// Baseline describes the normal usage of a subject, based on the days before today. "Recent" means
-// the last 28 days.
+// Baseline describes the normal usage of a Subject, such as a tenant or a service account, based on the days
+// before today. "Recent" means the last 28 days.
 type Baseline struct {
 	Days             int     // days since the first use, excluding today
-	ActiveDays       int     // recent days with requests
-	DaysWithCost     int     // recent days with a cost
+	ActiveDays       int     // number of days with requests among the last 28
+	DaysWithCost     int     // number of days with a cost among the last 28
 	ThirdHighestCost float64 // the third highest cost of a recent day
 	WeekdayMedian    float64 // median cost on today's day of the week
 	LogDeviation     float64 // median of |ln(cost / weekday median)| over the recent days

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	digestHour     = 7       // the hour, in the tenant's time zone, at which the digest is due
-	maxDigestLines = 5       // lines per section of the digest
-	maxDigestBytes = 3 << 10 // size limit of a sent digest, because a compromised worker can report long names
+	digestHour     = 7       // hour of the day, in the tenant's time zone, at which the daily summary is due
+	maxDigestLines = 5       // maximum number of lines per section of the daily summary
+	maxDigestBytes = 3 << 10 // size limit of the daily summary, because a compromised worker can report long names
 )
 
-// dueDigest returns yesterday's digest as an alert if it is due, the tenant had usage, and an alert
-// rule subscribes to it. It marks the digest as done in last.
+// dueDigest returns the summary of yesterday's usage as an alert if it is time to send it, the tenant had
+// usage, and an AlertRule subscribes to it. It sets last.digestDone so that this happens once a day.
 func (m *Monitor) dueDigest(
 	ctx context.Context, view *state.View, t *state.Tenant, last *tenantProgress, now time.Time,
 ) ([]command.Alert, error) {

@@ -54,7 +54,7 @@ func (m *Monitor) collectFacts(id bulkhead.TenantID, now time.Time, baselines ma
 	past := map[Subject]*[historyDays]DailyUsage{}
 	err = m.forEachUsage(id, now, historyDays, 1, func(s Subject, ago int, r *ledger.Row, hour int) {
 		if s.Level == levelModel {
-			f.Baselines[s] = Baseline{Days: ago} // The rules only check whether a model is new.
+			f.Baselines[s] = Baseline{Days: ago} // For a model, the alert rules only need to know whether it is new.
 			return
 		}
 		if past[s] == nil {
@@ -68,11 +68,12 @@ func (m *Monitor) collectFacts(id bulkhead.TenantID, now time.Time, baselines ma
 	return f, err
 }
 
-// usageFunc receives one report row for a subject. hour is -1 if it is unknown.
+// usageFunc receives one row of a usage report and the subject (such as a tenant, key or model) that it counts
+// for. hour is the row's hour of the day, or -1 if it is unknown.
 type usageFunc func(s Subject, daysAgo int, r *ledger.Row, hour int)
 
-// forEachUsage calls fn for each subject of the tenant's usage between first and last days ago. Each
-// model gets a single row for the whole range, attributed to the last day.
+// forEachUsage calls fn with the tenant's usage rows between first and last days ago, once for each Subject
+// that a row counts for. Each model gets a single row for the whole range, attributed to the last day.
 func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last int, fn usageFunc) error {
 	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, time.UTC)
 	q := ledger.Query{
@@ -91,7 +92,7 @@ func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last 
 		date, clock, _ := strings.Cut(v[0], "T")
 		day, err := time.Parse(time.DateOnly, date)
 		if err != nil || v[6] != "" {
-			continue // A row with a profile is GPU time, not requests.
+			continue // A row with a GPU profile bills GPU time, not requests.
 		}
 		hour, err := strconv.Atoi(clock)
 		if err != nil {

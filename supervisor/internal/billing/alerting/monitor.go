@@ -54,9 +54,10 @@ type Config struct {
 
 const (
 	evaluationInterval   = time.Minute
-	workerTimeout        = 5 * time.Second // for a query to a tenant's worker
+	workerTimeout        = 5 * time.Second // time limit for a query to a tenant's worker
 	maxConcurrentTenants = 8               // number of tenants that are evaluated concurrently
-	maxAlertsPerRule     = 10              // per tenant and day, because a compromised worker can report any number of subjects
+	// Limit per tenant and day, because a compromised worker can invent any number of names.
+	maxAlertsPerRule = 10
 )
 
 // Monitor raises alerts and delivers them. Evaluate and SendPending may run concurrently with each
@@ -64,7 +65,7 @@ const (
 type Monitor struct {
 	cfg              Config
 	progressByTenant map[bulkhead.TenantID]tenantProgress
-	backoffsBySink   map[string]backoff // of failing sinks, by sink ID
+	backoffsBySink   map[string]backoff // retry state of each failing alert destination, by sink ID
 	alertsRaised     chan struct{}      // signals that there are new alerts to send; has a buffer of one
 
 	FailingSeconds *prometheus.GaugeVec // time for which each alert rule has been failing to deliver
@@ -73,9 +74,9 @@ type Monitor struct {
 // tenantProgress is the state that carries over from one evaluation of a tenant to the next.
 type tenantProgress struct {
 	day          string
-	evaluatedSeq uint64 // journal sequence number up to which usage has been evaluated
+	evaluatedSeq uint64 // sequence number of the tenant's last usage record that has been evaluated
 	baselines    map[Subject]Baseline
-	digestDone   bool // yesterday's digest has been raised or is not needed
+	digestDone   bool // yesterday's usage summary has been queued for sending or is not needed
 }
 
 // New returns a Monitor. It does nothing until Run is called.
@@ -180,8 +181,8 @@ func (m *Monitor) evaluateTenant(
 	if err != nil {
 		return digest, err
 	}
-	// Except on a leader's first pass, new usage means that the worker is running, so querying it does
-	// not wake a hibernated tenant.
+	// On a new leader's first evaluation all usage looks new, so the worker is not queried. Later, new usage
+	// means that the worker is running, so the query does not start the worker of an idle tenant.
 	if len(m.progressByTenant) > 0 && len(f.Today) > 0 {
 		f.Limits = m.queryLimits(ctx, t.ID)
 		queryCtx, cancel := context.WithTimeout(ctx, workerTimeout)

@@ -191,7 +191,7 @@ func TestBudgetThresholdAlertsOncePerPeriod(t *testing.T) {
 	}
 	w.now = w.now.AddDate(0, 0, 1)
 	if w.now.Day() == 1 {
-		return // In a new month, the monthly alerts would repeat too.
+		return // If tomorrow is in a new month, the monthly alerts would be raised again too.
 	}
 	w.evaluate(t)
 	w.recordRequest(t, -1, nil)
@@ -269,7 +269,7 @@ func TestEachRuleFiresOnlyOnItsCondition(t *testing.T) {
 	} {
 		t.Run(rule, func(t *testing.T) {
 			w := newMonitorFixture(t)
-			if rule == "projection" { // Leave the whole month to project over.
+			if rule == "projection" { // Leave the rest of the month ahead, so that the projected cost is high enough.
 				w.now = time.Date(w.now.Year(), w.now.Month(), 1, 12, 0, 0, 0, time.UTC)
 			}
 			past(w)

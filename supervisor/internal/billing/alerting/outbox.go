@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	sendTimeout = 50 * time.Second // for one round; the remaining alerts are sent in the next round
-	maxBackoff  = time.Hour        // after repeated delivery failures
+	// Time limit for one round of deliveries; the remaining alerts wait for the next round.
+	sendTimeout = 50 * time.Second
+	maxBackoff  = time.Hour // longest delay between retries after repeated delivery failures
 )
 
 // maxSinks is the number of alert rules that can apply to one tenant. An alert cannot list more.
@@ -38,9 +39,10 @@ func (s *alertSink) subscribesTo(rule string) bool {
 	return len(s.Rules) == 0 || slices.Contains(s.Rules, rule)
 }
 
-// subscribeToAlert adds the sink as a recipient of a new alert and attaches the limits of its action, if the
-// sink handles the alert. percent is the finding's budget percentage, or 0. Among several sinks, the
-// first throttle wins, and a suspension overrides any throttle.
+// subscribeToAlert applies the sink's AlertRule to a new alert, if the AlertRule matches it. It adds the sink
+// as a recipient and, if the AlertRule throttles or suspends requests, sets a.Limits. percent is the used
+// percentage of the budget that the alert is about, or 0. Among several sinks, the first throttle wins, and a
+// suspension overrides any throttle.
 func (s *alertSink) subscribeToAlert(a *command.Alert, percent int) {
 	isBelowThreshold := percent > 0 && percent < s.Percent
 	if !s.subscribesTo(a.Rule) || isBelowThreshold {

@@ -14,7 +14,7 @@ import (
 // Finding is a condition that a rule has detected.
 type Finding struct {
 	Subject
-	Text    string // the rest of a sentence that starts with the subject
+	Text    string // describes the condition; in the alert, it follows the name of the Subject
 	Percent int    // the percentage of a budget that is used; 0 if the finding is not about a budget
 	Monthly bool   // the alert is raised once a month instead of once a day
 }
@@ -27,10 +27,10 @@ type rule struct {
 
 // Thresholds below which the rules do not fire.
 const (
-	minSpikeCost   = 5  // for a cost spike, in units of the currency
-	minRequests    = 20 // for rules that count requests
-	minActiveDays  = 14 // days with usage in the last 4 weeks, for rules that compare with a baseline
-	minHistoryDays = 7  // days since the first use, before which there is no baseline
+	minSpikeCost   = 5  // lowest daily cost that can count as a spike, in units of the currency
+	minRequests    = 20 // fewest requests in a day for which the rules that count requests fire
+	minActiveDays  = 14 // days with usage in the last 4 weeks that a comparison with the baseline needs
+	minHistoryDays = 7  // days that must pass after the first use before there is a baseline
 )
 
 // rules lists the built-in alert conditions. A new rule needs only a row and its function.
@@ -52,7 +52,8 @@ var rules = [...]rule{
 	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", perSubject(checkUnknownCharges, levelTenant)},
 }
 
-// subjectCheck evaluates one subject. It returns the text of a finding, or "" if there is none.
+// subjectCheck tests an alert condition for one Subject, such as a tenant or a model, given its usage today
+// and its normal usage. It returns a description of the problem, or "" if there is none.
 type subjectCheck func(f *Facts, today *DailyUsage, baseline *Baseline) string
 
 // perSubject returns a rule function that applies check to every subject at the given levels.
@@ -170,7 +171,8 @@ const (
 	monthlyLimitSuffix = " per month"
 )
 
-// findUsedBudgets reports the highest threshold that each limit has reached.
+// findUsedBudgets reports, for each daily or monthly limit, the highest threshold (50, 80, 95 or 100%) that
+// its usage has reached.
 func findUsedBudgets(f *Facts) (out []Finding) {
 	for _, c := range f.Limits {
 		used, limit := parseDecimal(c.Used), parseDecimal(c.Max)

@@ -14,9 +14,12 @@ type spendingProfile struct {
 	name                                 string
 	weekdayMedianCost, weekendMedianCost float64
 	logNormalSigma, idleDayFraction      float64
-	maxFalseSpikes                       float64            // tolerated false alarms of the rule "spike", per tenant and month
-	maxFalseUnusual                      float64            // likewise for the rule "unusual"
-	minDetectionRate                     map[string]float64 // by rule, the minimum detection rate at 10 (spike) or 2.9 (unusual) times the median
+	maxFalseSpikes                       float64 // tolerated false alarms of the rule "spike", per tenant and month
+	// Tolerated false alarms of the rule "unusual", per tenant and month.
+	maxFalseUnusual float64
+	// Fraction of expensive days that each rule must detect; such a day costs 10 times the median for "spike"
+	// and 2.9 times for "unusual".
+	minDetectionRate map[string]float64
 }
 
 func (k *spendingProfile) median(d time.Weekday) float64 {

@@ -40,7 +40,7 @@ type Config struct {
 	Keys        Keys
 	ClusterName string      // printed on statements
 	Signer      note.Signer // signs statements
-	IsLeader    func() bool // only the leader closes days
+	IsLeader    func() bool // reports whether this node is the Raft leader, the only node that archives usage
 	// ReplicationCheck returns a function that reports whether a file is on enough nodes to be durable.
 	ReplicationCheck func(ctx context.Context) func(c *command.ArchiveUsage) bool
 	Log              *zap.Logger // optional
@@ -48,11 +48,11 @@ type Config struct {
 
 const (
 	periodCloseInterval = 10 * time.Minute
-	// dayCloseDelay is the time between the end of a day and its closing. Later receipts go into the next
-	// version of the file.
+	// dayCloseDelay is how long after the end of a day its usage is archived. Usage that is reported later
+	// goes into the next version of the month's archive file.
 	dayCloseDelay = 24 * time.Hour
-	// monthCloseDelay is the time between the end of a month and its statement. Later receipts go into the
-	// next statement.
+	// monthCloseDelay is how long after the end of a month its bill (statement) is issued. Usage that is
+	// reported later goes into the next statement.
 	monthCloseDelay = 3 * 24 * time.Hour
 	// fileLostTimeout is how long this node tries to fetch a file that is not replicated before it treats
 	// the file as lost.
@@ -62,13 +62,15 @@ const (
 	maxMonthsBack = 36
 )
 
-// Archive closes days and months and reads closed ones. Its methods may be called concurrently.
+// Archive moves the usage of past days from the cluster state into encrypted files, issues the monthly
+// statements, and reads both back. This is called closing a day or month. Its methods may be called
+// concurrently.
 type Archive struct {
 	cfg       Config
 	startedAt time.Time
 }
 
-// New returns an Archive. It closes days and months while Run runs.
+// New returns an Archive. It archives nothing until Run or ClosePeriods is called.
 func New(cfg Config) *Archive {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
@@ -91,7 +93,8 @@ func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state
 	return nil
 }
 
-// Statement returns the signed statement of a closed month. VerifyStatement decodes it.
+// Statement returns a tenant's signed bill for a month (YYYY-MM) that has been archived. VerifyStatement
+// decodes it.
 func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, error) {
 	for _, c := range a.cfg.Cluster.State().View().UsageArchives(tenant) {
 		if c.Month == month && c.Final {
@@ -109,7 +112,8 @@ func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, err
 		"The tenant has no statement for "+month+" yet. A month is closed three days after it ends.")
 }
 
-// Run closes days and months until ctx ends. It may be called once.
+// Run periodically archives past days and issues the statements of past months, until ctx ends. It may be
+// called once.
 func (a *Archive) Run(ctx context.Context) {
 	tick := time.NewTicker(periodCloseInterval)
 	defer tick.Stop()
@@ -176,14 +180,15 @@ func (a *Archive) archiveNextStep(
 		if f, err := a.cfg.Files.Open(blobPath(pending)); err == nil {
 			return false, f.Close() // Wait for replication.
 		}
-		// This node does not have the pending file, so write it again.
+		// The file is registered but not replicated, and this node does not have it, so write it again.
 	}
 	zone, err := time.LoadLocation(tenant.Spec.TimeZone)
 	if err != nil {
 		return false, fmt.Errorf("time zone: %w", err)
 	}
 	if last != nil && last.Final {
-		oldest, last = max(oldest, nextMonth(last.Month)), nil // Older usage arrived late and joins the next month.
+		// Usage that was reported after its month was billed goes into the next month.
+		oldest, last = max(oldest, nextMonth(last.Month)), nil
 	}
 	c := nextDuePeriod(last, oldest, now.In(zone))
 	if c == nil {
@@ -229,7 +234,8 @@ func nextDuePeriod(last *command.ArchiveUsage, oldest string, now time.Time) *co
 		c.Until = max(c.Until, last.Until) // The tenant's time zone may have changed.
 	}
 	hasNoClosedDay := oldest == "" || oldest > c.Until
-	isAlreadyWritten := last != nil && last.Until == c.Until // Late receipts wait for the next day.
+	// Usage that is reported late is archived together with the next day.
+	isAlreadyWritten := last != nil && last.Until == c.Until
 	hasNothingNew := !c.Final && (hasNoClosedDay || isAlreadyWritten)
 	if c.Until < c.Month || hasNothingNew {
 		return nil
@@ -279,8 +285,9 @@ func (a *Archive) writeFile(
 	return a.propose(ctx, c)
 }
 
-// propose proposes c and reports whether it was applied. It returns false without an error if more
-// receipts for those days arrived while the file was written; the next run writes the file again.
+// propose submits the archive command c to Raft and reports whether it was applied. It returns false without
+// an error if more usage was reported for the days in c while their file was written; the next run writes the
+// file again.
 func (a *Archive) propose(ctx context.Context, c *command.ArchiveUsage) (bool, error) {
 	_, err := a.cfg.Cluster.Propose(ctx, c)
 	var apiErr *bulkhead.Error

@@ -52,7 +52,7 @@ func newReceipt(day string, cost bulkhead.Money) receipt.Receipt {
 	}
 }
 
-// ledgerTotal returns the ledger's total over open and closed months.
+// ledgerTotal returns the ledger's total usage, both archived and not yet archived.
 func ledgerTotal(t *testing.T, f *admintest.Fixture) ledger.Row {
 	t.Helper()
 	l := ledger.NewLedger(f.Cluster)
@@ -88,9 +88,9 @@ func statementTotal(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum 
 	return sum
 }
 
-// This test commits half a year of random usage, some of it late, and closes periods at random moments
-// with random failures. The report must always equal the sum of the receipts, the state must keep only
-// a few days, and in the end the statements must equal that sum too.
+// This test commits half a year of random usage, some of it late, and archives it at random moments with
+// random failures. The report must always equal the sum of the committed usage, the cluster state must keep
+// only a few days, and in the end the monthly statements must equal that sum too.
 func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 	t.Parallel()
 	zones := []string{"UTC", "Pacific/Apia", "America/Los_Angeles", "Europe/Berlin", "Asia/Kolkata"}
@@ -106,7 +106,7 @@ func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 		}
 		f, key := newFixture(t, zone.String())
 		var want bulkhead.Total
-		var closed string // the latest day on which closing ran to completion
+		var closed string // the latest day on which archiving ran to completion
 		end := time.Now()
 		for at := end.AddDate(0, -months, 0); at.Before(end); at = at.Add(time.Duration(r.Int64N(int64(60 * time.Hour)))) {
 			started := at
@@ -137,7 +137,7 @@ func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 			}
 			today := next.In(zone).Format(time.DateOnly)
 			if today <= closed {
-				continue // Receipts since the last run wait for the next day too.
+				continue // Usage reported since the last run is archived only on the next day.
 			}
 			closed = today
 			first := next.In(zone).AddDate(0, 0, -2).Format(time.DateOnly)
@@ -284,7 +284,8 @@ func TestHourlyReportsHandleDaylightSavingTime(t *testing.T) {
 	}
 }
 
-// Without usage, closing proposes no commands. Late receipts cause at most one new file per day.
+// Without usage, archiving adds no commands to the Raft log. Usage that is reported late causes at most one
+// new file per day.
 func TestClosingProposesNothingForIdleTenants(t *testing.T) {
 	t.Parallel()
 	f, _ := newFixture(t, "")
@@ -383,7 +384,8 @@ func TestUsageFromDistantPastJoinsOneStatement(t *testing.T) {
 	}
 }
 
-// A correction appears on the first statement after it, even if its own month had no statement.
+// A billing correction appears on the first statement that is issued after it was made, even if the month in
+// which it was made had no statement.
 func TestCorrectionsAreChargedOnce(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "Europe/Berlin")
@@ -469,8 +471,8 @@ func TestTamperedStatementIsRejected(t *testing.T) {
 	}
 }
 
-// The test also checks that a month is closed according to the tenant's time zone, and that a damaged or
-// missing file is detected.
+// An archive file cannot be decrypted without its salt. The test also checks that a month ends according to
+// the tenant's time zone, and that a damaged or missing file is detected.
 func TestArchiveFileIsUnreadableWithoutItsSalt(t *testing.T) {
 	t.Parallel()
 	f, _ := newFixture(t, "Pacific/Apia")

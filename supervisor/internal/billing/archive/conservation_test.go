@@ -278,8 +278,8 @@ func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
 	}
 }
 
-// A compromised worker must not be able to fill the leader's memory with statement lines. The merged
-// line still has the full cost.
+// A compromised worker must not be able to fill the leader's memory with statement lines by inventing model
+// names. Above the limit, the models are merged into one line that still has their full cost.
 func TestStatementMergesModelsAboveLineLimit(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")

@@ -46,7 +46,7 @@ func (a *Archive) allocateSharedCosts(ctx context.Context, month string, now tim
 	for i := range usage {
 		id, center := bulkhead.TenantID(usage[i].Values[0]), usage[i].Values[1]
 		if t, live := view.Tenant(id); !live || t.Erasing || len(book.Shared) == 0 {
-			continue // The tenant gets no statement, or there is nothing to share.
+			continue // The tenant gets no statement, or the platform has no shared costs.
 		}
 		rows = append(rows, usage[i].Cells())
 		if c.Parts[id] == nil {

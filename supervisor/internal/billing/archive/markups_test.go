@@ -46,8 +46,8 @@ func TestStatementListsApplicableMarkups(t *testing.T) {
 	}
 }
 
-// The shares must add up to the pico-unit although the tenants' months close at different hours, and
-// late usage and price book changes arrive in between.
+// The tenants' shares of the platform's costs must add up exactly, although their months end at different
+// hours, and late usage and price changes arrive in between.
 func TestSharedCostsAddUpAcrossStatements(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "Pacific/Apia")

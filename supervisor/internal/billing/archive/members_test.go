@@ -21,14 +21,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// archiverNode is a node that closes periods by its own, skewed clock. While faults are enabled, it may crash
-// or lose leadership before or after each proposal.
+// archiverNode is a cluster node that archives usage by its own, skewed clock. While faults are enabled, it
+// may crash or lose leadership before or after each Raft proposal.
 type archiverNode struct {
 	*cluster.Node
 	clockSkew      time.Duration // how far its clock is ahead
 	files          *blob.Store
 	archive        *archive.Archive
-	faultsDisabled *bool // disables the faults of all members
+	faultsDisabled *bool // shared by all nodes; true stops the injected crashes and leader changes
 }
 
 func (m *archiverNode) Propose(ctx context.Context, cmd command.Command) (any, error) {

@@ -111,7 +111,8 @@ func readParquet(file []byte, names []string, fn func(r *state.UsageRow)) error 
 		}
 		sums := aggregateColumns(dimensions, measures, int(group.NumRows()))
 		for i := range sums {
-			// The plain input and output classes are not stored; see ledger.Columns.
+			// The file has no columns for ordinary input and output tokens. They are the totals minus the
+			// special token classes; see ledger.Columns.
 			u := &sums[i].Usage
 			u.Input, u.Output = sums[i].InputTokens-u.InputTokens(), sums[i].OutputTokens-u.OutputTokens()
 			fn(&sums[i])
@@ -179,8 +180,9 @@ func aggregateColumns(dimensions, measures []columnData, numRows int) []state.Us
 
 func isZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
-// splitGroups updates groupOfRow so that rows stay in the same group only if their codes are equal.
-// It numbers the groups in order of appearance and returns their count.
+// splitGroups refines a grouping of rows by one more column. groupOfRow holds each row's group number, and
+// codes holds each row's dictionary index in that column. Rows stay in the same group only if their codes are
+// equal. It numbers the groups in order of appearance and returns their count.
 func splitGroups(groupOfRow, codes []int32) int {
 	groups := map[[2]int32]int32{}
 	lastKey := [2]int32{-1}

@@ -25,8 +25,8 @@ type Statement struct {
 	TimeZone string            `json:"time_zone"`
 	Owner    string            `json:"owner"`
 	ClosedAt time.Time         `json:"closed_at"`
-	Receipts uint64            `json:"receipts"` // number of receipts in the tenant's Merkle log at closing time
-	Root     string            `json:"root"`     // root of that RFC 6962 tree, in base64
+	Receipts uint64            `json:"receipts"` // number of the tenant's usage receipts when the statement was issued
+	Root     string            `json:"root"`     // root of the RFC 6962 Merkle tree of those receipts, in base64
 	Totals   []Total           `json:"totals"`
 	Lines    []json.RawMessage `json:"lines"` // usage report rows; a row of an earlier month is usage that arrived late
 

@@ -13,7 +13,7 @@ import (
 // Verdict classifies a difference between an invoice and the ledger.
 type Verdict string
 
-// The verdicts. The reasons table explains each of them.
+// The possible verdicts on a difference between an invoice and the ledger. verdictExplanations describes them.
 const (
 	Matched       Verdict = "matched"
 	Rounding      Verdict = "rounding"
@@ -99,7 +99,7 @@ func currencies(sides ...sideTotals) (all []string) {
 	return slices.Compact(all)
 }
 
-// Total returns the sum of the meters.
+// Total returns the number of tokens in all categories together.
 func (c Counts) Total() (sum int64) {
 	for _, n := range c {
 		sum += n
@@ -243,8 +243,9 @@ func (c *comparison) classify() Verdict {
 	return c.classifyUsage(sameCost, withinUnknownCost)
 }
 
-// classifyUsage continues classify for a day on which the token counts differ or the invoice has none.
-// withinUnknownCost tells whether interrupted attempts could account for the invoice's extra cost.
+// classifyUsage returns the verdict for a day on which the token counts of the invoice and the ledger differ,
+// or the invoice has none. withinUnknownCost tells whether interrupted upstream attempts could account for the
+// invoice's extra cost.
 func (c *comparison) classifyUsage(sameCost, withinUnknownCost bool) Verdict {
 	tokenDiff := c.tokenDifference()
 	sameTokens := tokenDiff == Counts{}

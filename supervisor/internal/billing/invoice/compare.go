@@ -38,9 +38,9 @@ type Result struct {
 	Files    []*File   `json:"files"`
 	Coverage string    `json:"coverage"` // percentage of the files' tokens that is in the ledger; empty if they have no tokens
 	Findings []Finding `json:"findings"` // mismatches first, then by descending cost
-	// Resolved lists proposed corrections for attempts whose charge was unknown. Each one accounts for
-	// the whole difference of a model on a day, is within the attempts' maximum cost, and belongs to
-	// the only tenant that had such attempts.
+	// Resolved lists proposed ledger corrections for interrupted upstream attempts, whose charge was unknown
+	// until the invoice arrived. Each correction accounts for the whole difference of a model on a day, is
+	// within the attempts' maximum cost, and belongs to the only tenant that had such attempts.
 	Resolved []command.CorrectUsage `json:"resolved"`
 }
 
@@ -186,8 +186,8 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
 	return models
 }
 
-// markShiftedDays gives the verdict Clock to each run of consecutive days whose token differences add
-// up to zero in every meter. The two sides then only disagree about the day of some requests.
+// markShiftedDays gives the verdict Clock to each run of consecutive days whose token differences add up to
+// zero in every token category. The invoice and the ledger then only disagree about the day of some requests.
 func (m *modelDays) markShiftedDays() {
 	days := slices.Sorted(maps.Keys(m.comparisonsByDay))
 	for i := 0; i < len(days); i++ {
@@ -232,7 +232,7 @@ func tokenCoveragePercent(models map[string]*modelDays) string {
 	return new(big.Rat).Mul(big.NewRat(have, all), big.NewRat(100, 1)).FloatString(2)
 }
 
-// MarshalJSON encodes the counts as an object with one field per meter.
+// MarshalJSON encodes the counts as an object with one field per token category.
 func (c Counts) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string]int64{"input": c[Prompt], "cache_read": c[CacheRead], "cache_write": c[CacheWrite], "output": c[Output]})
 }

@@ -13,7 +13,7 @@ import (
 // Meter is a category of tokens that all providers count and price separately.
 type Meter int
 
-// The meters.
+// The categories of tokens that providers price separately.
 const (
 	Prompt     Meter = iota // input tokens that were neither read from nor written to a cache
 	CacheRead               // input tokens read from a cache
@@ -22,7 +22,7 @@ const (
 	numMeters
 )
 
-// Counts holds the number of tokens for each meter.
+// Counts holds the number of tokens in each category, indexed by Meter.
 type Counts [numMeters]int64
 
 // Line is a line item of a provider's file.
@@ -109,7 +109,7 @@ func parseOpenAICosts(r *row) (l Line, err error) {
 	}
 	if i := strings.LastIndex(l.Item, ", "); i > 0 {
 		l.Model = l.Item[:i]
-		// Quantities without a meter are searches, seconds and other units.
+		// A quantity that names no token category counts searches, seconds or other units.
 		if m, ok := parseMeter(l.Item[i:]); ok && r.text("quantity") != "" {
 			l.HasTokens, l.Counts[m] = true, r.tokenCount("quantity")
 		}
@@ -169,9 +169,9 @@ func (r *row) serviceTier(columns ...string) string {
 	return strings.Join(parts, " ")
 }
 
-// cloudColumns names the columns of a cloud vendor's billing export. Its meters are free text such as
-// "gpt 4o 0513 Inp glbl Tokens", "USE1-Claude4.5Sonnet-input-tokens" or "Gemini 2.5 Flash GA Text
-// Input - Predictions".
+// cloudColumns names the columns of a cloud vendor's billing export. Such an export describes each charge in
+// free text, called a meter, such as "gpt 4o 0513 Inp glbl Tokens", "USE1-Claude4.5Sonnet-input-tokens" or
+// "Gemini 2.5 Flash GA Text Input - Predictions".
 type cloudColumns struct {
 	day, cost, currency, category, region string
 	services, meters                      []string
@@ -244,7 +244,8 @@ func tokensPerUnit(unit string) *big.Rat {
 	return n
 }
 
-// parseMeter returns the meter that text describes, recognizing the providers' terms and abbreviations.
+// parseMeter returns the token category, such as cache reads, that text describes. It recognizes the
+// providers' terms and abbreviations.
 func parseMeter(text string) (m Meter, ok bool) {
 	text = strings.ToLower(text)
 	has := func(words ...string) bool {

@@ -203,8 +203,8 @@ func compare(t *testing.T, rows []LedgerRow, files ...string) []Finding {
 
 const (
 	withTokens = 1 << iota // the file has tokens
-	withCosts              // it has money
-	withTiers              // it has service tiers
+	withCosts              // the file has costs
+	withTiers              // the file has service tiers
 )
 
 // formatContents lists the data that each file format contains.
@@ -359,7 +359,7 @@ func TestDifferencesAcrossDaysAndFilesAreClassified(t *testing.T) {
 	expect("not complete yet", r.Findings, "claude-sonnet-4-5-20250929 early 2026-11-11", "gpt-4o-2024-08-06 early 2026-11-11")
 }
 
-// Lines of services without models are skipped but counted.
+// Invoice lines of cloud services unrelated to AI models are left out of the comparison, but counted.
 func TestCreditsAndTaxesBecomeSeparateItems(t *testing.T) {
 	t.Parallel()
 	google := `{"service":{"description":"Vertex AI"},"sku":{"description":"Gemini 2.5 Pro Text Output - Predictions"},"usage_start_time":"2026-11-01 08:00:00 UTC","cost":2.5,"currency":"USD","usage":{"amount":100,"unit":"count"},` +

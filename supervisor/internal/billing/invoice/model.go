@@ -9,9 +9,12 @@ import (
 // Patterns for the parts of a name that do not identify the model: the vendor, region, snapshot date,
 // revision, and the description of the meter.
 var (
-	vendorPrefixPattern   = regexp.MustCompile(`^.*/|^([a-z]+\.)+`)                                        // anthropic/, us.anthropic.
-	modelNameNoisePattern = regexp.MustCompile(`-v[0-9]+(:[0-9]+)?$|\b20[0-9]{2}-?[0-9]{2}-?[0-9]{2}\b|` + // -v1:0, 2024-08-06
-		`\b[0-9]{4}\b|^(us|eu|ap|ca|sa|me|af|il)[a-z]{1,2}[0-9]-|` + // 0513, USE1-
+	// Matches prefixes such as anthropic/ and us.anthropic.
+	vendorPrefixPattern = regexp.MustCompile(`^.*/|^([a-z]+\.)+`)
+	// Matches revisions and dates such as -v1:0 and 2024-08-06.
+	modelNameNoisePattern = regexp.MustCompile(`-v[0-9]+(:[0-9]+)?$|\b20[0-9]{2}-?[0-9]{2}-?[0-9]{2}\b|` +
+		// Matches short dates and regions such as 0513 and USE1-.
+		`\b[0-9]{4}\b|^(us|eu|ap|ca|sa|me|af|il)[a-z]{1,2}[0-9]-|` +
 		`\b(cache|cached|cchd|read|write|creation|input|inp|output|outp|completion|prompt|tokens?|tokencount|count|units?|1[km]|` +
 		`global|glbl|regional|regnl|data|zone|dzone|dz|batch|standard|` +
 		`ga|generate content|thinking on|thinking text|text|predictions|online|long|flex|priority)\b`)

@@ -26,8 +26,9 @@ type File struct {
 	Last   string `json:"last"`
 	Lines  []Line `json:"-"`
 
-	Skipped     int                       `json:"left_out"`      // number of lines for services that have no models
-	SkippedCost map[string]bulkhead.Total `json:"left_out_cost"` // cost of those lines, by currency
+	// Number of ignored lines, for cloud services unrelated to AI models.
+	Skipped     int                       `json:"left_out"`
+	SkippedCost map[string]bulkhead.Total `json:"left_out_cost"` // cost of the ignored lines, by currency
 
 	lateUsageDays int // number of days during which the provider may still add usage to a day
 }

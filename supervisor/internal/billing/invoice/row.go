@@ -13,7 +13,7 @@ import (
 	"unicode"
 )
 
-const maxRowTokens = 1 << 39 // keeps the sums of a whole file within an int64
+const maxRowTokens = 1 << 39 // limit on a row's token count, so that a file's sums fit an int64
 
 // numberPattern matches numbers that are cheap to parse exactly, and OpenAI's zero, 0E-6176.
 var numberPattern = regexp.MustCompile(`^([-+]?[0-9]{0,40}(\.[0-9]{0,40})?([eE][-+]?[0-9]{1,2})?|0E-[0-9]{1,4})$`)

@@ -77,9 +77,9 @@ func weekOf(day string) string {
 // dateOffset is the distance between a report's period and the earlier period it is compared with.
 type dateOffset struct{ months, days int }
 
-// addTo returns day plus the offset. When adding months, it clamps the result to the end of the
-// target month. A worker can report a date that does not exist; addTo then returns "none", which
-// sorts after every date.
+// addTo returns day plus the offset. When adding months, it clamps the result to the end of the target month.
+// If day is not a valid date, which an untrusted worker can cause, addTo returns "none", which sorts after
+// every date.
 func (s dateOffset) addTo(day string) string {
 	t, err := time.Parse(time.DateOnly, day)
 	if err != nil {

@@ -34,12 +34,14 @@ func TestPeriodsAreResolvedInTenantTimeZone(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ now, query, want string }{
-		{"2026-12-24T12:00:00Z", "month month", "east 25 25, west 24 24"}, // it is the 25th in the east
+		// In the tenant "east", it is already December 25.
+		{"2026-12-24T12:00:00Z", "month month", "east 25 25, west 24 24"},
 		{"2026-12-24T12:00:00Z", "week week", "east 5 5, west 4 4"},
 		{"2026-12-24T12:00:00Z", "today today", "east 1 1, west 1 1"},
 		{"2026-12-24T12:00:00Z", "yesterday today", "east 2 2, west 2 2"},
 		{"2026-12-24T12:00:00Z", "2026-12-20 ", "east 6 6, west 5 5"},
-		{"2026-12-01T06:00:00Z", "month month", "east 1 1, west 30 31"}, // the last of November in the west
+		// In the tenant "west", it is still November 30.
+		{"2026-12-01T06:00:00Z", "month month", "east 1 1, west 30 31"},
 		{"2026-12-24T12:00:00Z", "2026-11 2026-11", "east 30 31, west 30 31"},
 		{"2026-12-24T12:00:00Z", "2026-10 2026-11", "east 61 61, west 61 61"},
 		{"2026-12-24T12:00:00Z", "2026-11-10 2026-11-19", "east 10 10, west 10 10"},

@@ -52,9 +52,9 @@ type Column struct {
 	Field func(*state.UsageRow) any // returns the row's field as a *string, *int64 or *bulkhead.Total
 }
 
-// Columns returns the columns of an archived usage file: the stored dimensions, then the measures.
-// The plain input and output token classes are omitted, because they can be computed by subtracting
-// the other classes from the token totals.
+// Columns returns the columns of an archived usage file: first those to group by, then the numeric ones. There
+// are no columns for ordinary input and output tokens, because they can be computed by subtracting the special
+// classes, such as cached tokens, from the token totals.
 func Columns() (out []Column) {
 	for _, n := range dimensions {
 		if n.field != nil {

@@ -75,7 +75,8 @@ type requestShift struct {
 	topGain                      int64
 }
 
-// requestShifts returns the requestShift of every project in rows. See costDrivers for rows.
+// requestShifts summarizes, for every project, how its requests moved between models since the previous
+// period. rows must be grouped by tenant, project, provider and upstream model.
 func requestShifts(rows []Row) map[projectCurrency]requestShift {
 	shifts := map[projectCurrency]requestShift{}
 	for _, r := range rows {
@@ -197,7 +198,8 @@ func (r *Row) substitutionSteps(rates *bulkhead.Rates) (costs [6]bulkhead.Total)
 	return costs
 }
 
-// costByKind returns the cost of u at the given rates, indexed by bulkhead.ClassKind.
+// costByKind returns the cost of u at the given rates, split into prompt tokens, response tokens and non-token
+// units, and indexed by bulkhead.ClassKind.
 func costByKind(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat) {
 	for kind := range out {
 		out[kind] = new(big.Rat)

@@ -144,7 +144,7 @@ func TestCostDriversAddUpToDifference(t *testing.T) {
 				}
 			}
 			r.Unpriced = rnd.Int64N(2)
-			for range rnd.IntN(4) { // more than an int64 holds
+			for range rnd.IntN(4) { // The sum can exceed the range of an int64.
 				r.Cost = r.Cost.Add(bulkhead.Money(rnd.Int64()))
 			}
 			return r

@@ -20,8 +20,8 @@ type Cluster interface {
 	State() *state.State
 }
 
-// ErrRejected means that a batch can never be committed, because its signature, epoch, sequence
-// numbers or content are invalid. Retrying does not help.
+// ErrRejected means that a worker's batch of usage receipts can never be committed, because its signature,
+// worker generation (epoch), sequence numbers or content are invalid. Retrying does not help.
 var ErrRejected = errors.New("receipts refused")
 
 // Retry timing for proposals while the cluster is unavailable.
@@ -31,23 +31,25 @@ const (
 	proposalTimeout = 10 * time.Second // the batch is proposed again after this time
 )
 
-// Archive reads the usage of closed days. Package archive implements it.
+// Archive reads the usage of past days that has been moved from the cluster state into files. Package archive
+// implements it.
 type Archive interface {
 	Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error
 }
 
-// The rate limit for a tenant's batches. All tenants share the Raft log, so a compromised worker
-// must not be able to fill it.
+// The rate limit for the batches of usage receipts from one tenant's worker. All tenants share the Raft log,
+// so a compromised worker must not be able to fill it.
 const (
-	batchBytesPerSecond = 512 << 10 // enough for the leaf hashes of 16,000 receipts per second
-	minBatchBytes       = 16 << 10  // smaller batches count as this many bytes
+	batchBytesPerSecond = 512 << 10 // per tenant; enough for the hashes of 16,000 usage receipts per second
+	minBatchBytes       = 16 << 10  // the rate limit counts a smaller batch as this many bytes
 )
 
 // Ledger commits receipt batches to the cluster state and builds usage reports. Its methods may be
 // called concurrently; its exported fields must be set before the first call.
 type Ledger struct {
 	cluster Cluster
-	// Archive provides the usage of closed days. It is required once a day has been closed.
+	// Archive provides the usage of past days that has been moved into files. It is required once any day has
+	// been archived.
 	Archive Archive
 	// OnCommit, if not nil, is called with every batch that Commit has committed.
 	OnCommit func(*receipt.Batch)

@@ -62,15 +62,15 @@ func (l *Ledger) Report(q Query) ([]Row, error) {
 	return agg.sortedRows(), nil
 }
 
-// Rows calls fn for each usage row of a tenant, including closed days. fn must not retain the row.
+// Rows calls fn for each usage row of a tenant, including those of archived days. fn must not retain the row.
 func (l *Ledger) Rows(tenant bulkhead.TenantID, fn func(r *state.UsageRow)) error {
 	q := &Query{By: Dimensions(), Tenant: tenant, Now: time.Now()}
 	return l.forEachRow(l.cluster.State().View(), q, func(r *state.UsageRow, _ bool) { fn(r) })
 }
 
-// forEachRow calls fn for every usage row that q selects, from both open and closed days. With
-// q.Compare it also passes the rows of the previous period, with isPrevious set and Day shifted into
-// the report's period. Rows of closed days may arrive already summed over dimensions that q ignores.
+// forEachRow calls fn for every usage row that q selects, from both the cluster state and the archive files.
+// With q.Compare it also passes the rows of the previous period, with isPrevious set and Day shifted into the
+// report's period. Archived rows may arrive already summed over dimensions that q ignores.
 func (l *Ledger) forEachRow(view *state.View, q *Query, fn func(r *state.UsageRow, isPrevious bool)) error {
 	filter := newRowFilter(view, q, fn)
 
@@ -132,7 +132,7 @@ type rowFilter struct {
 type zoneCalendar struct {
 	days        dateRange
 	zone        *time.Location
-	shiftedDays map[string]string // memoizes days.offset.addTo
+	shiftedDays map[string]string // caches the day of the report that each day of the comparison period maps to
 }
 
 // newRowFilter returns a filter for q, which must be normalized.

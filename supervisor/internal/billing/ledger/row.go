@@ -22,7 +22,8 @@ type Row struct {
 	Owner    string          // set only with Query.Compare, and only if the row has a single owner that still exists
 }
 
-// measure is a report column that is not a dimension.
+// measure is a report column that holds a result, such as a cost or a request count, as opposed to a column by
+// which the report is grouped.
 type measure struct {
 	name  string
 	field func(*receipt.Totals) any // returns a *int64 or *bulkhead.Total; nil for a column that is a field of Row
@@ -87,7 +88,8 @@ func (r *Row) measures() []measure {
 	return append(slices.Clip(measures), measure{name: "cost_before"}, measure{name: "owner"})
 }
 
-// remainingClassMeasures returns a measure for each usage class that measures does not list by name.
+// remainingClassMeasures returns a report column for each class of billable units (token types, images and so
+// on) that the variable measures does not list explicitly.
 func remainingClassMeasures() (out []measure) {
 	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
 		name := c.Name()

@@ -27,12 +27,13 @@ func TestEveryMeasureAppearsInReport(t *testing.T) {
 			case f.CanInt():
 				f.SetInt(7)
 			default:
-				continue // a dimension
+				continue // This field is for grouping and holds no number.
 			}
 			var row, sum Row
 			row.Add(&u.Totals)
 			sum.merge(&row)
-			derived := strings.HasSuffix(name, ".Usage.Input") || strings.HasSuffix(name, ".Usage.Output") // see Columns
+			// Ordinary input and output tokens have no column; see Columns.
+			derived := strings.HasSuffix(name, ".Usage.Input") || strings.HasSuffix(name, ".Usage.Output")
 			if !derived && (slices.Equal(row.Cells(), empty.Cells()) || !slices.Equal(sum.Cells(), row.Cells())) {
 				t.Errorf("%s: %v, then %v", name, row.Cells(), sum.Cells())
 			}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxBundleReceipts       = 1 << 15 // receipts per archive file, about 5 MB
+	maxBundleReceipts       = 1 << 15 // maximum number of receipts per archive file, about 5 MB
 	replicationPollInterval = time.Second
 )
 
@@ -112,9 +112,10 @@ func (p *Prover) archiveNextReceipts(
 	return err == nil, err
 }
 
-// recordMissingReceipts records that the receipts from index first on are neither in the journal nor in an
-// archive file, for example after an older state was restored. It stores the subtree roots of the
-// tenant's Merkle frontier, which are enough to prove later receipts.
+// recordMissingReceipts records in the cluster state that the tenant's receipts from index first on are lost:
+// they are neither in its journal nor in an archive file, for example after an older state was restored. It
+// stores the roots of the complete subtrees of the tenant's Merkle tree, which are enough to prove later
+// receipts.
 func (p *Prover) recordMissingReceipts(ctx context.Context, t *state.Tenant, first uint64) error {
 	for _, missing := range state.MissingReceiptRanges(t.ID, first, t.TreeSize, t.Frontier) {
 		missing.Seq = t.AppliedSeq

@@ -24,17 +24,18 @@ type leafReader struct {
 	files     archive.BlobStore
 	archived  []command.ArchiveReceipts
 	leafCount uint64 // total number of leaves in the tree
-	lastSeq   uint64 // journal sequence number of the last leaf
+	lastSeq   uint64 // sequence number of the journal record that holds the tree's last receipt
 }
 
-// leafFunc receives the hash of the leaf at index. canonical is the encoded receipt if it belongs to
-// the requested request ID, and nil otherwise.
+// leafFunc receives the hash of the receipt at index in the tenant's Merkle tree. canonical is the encoded
+// receipt if it belongs to the request that the caller is looking for, and nil otherwise.
 type leafFunc func(index uint64, h receipt.Hash, canonical []byte) error
 
 // errStopIteration is returned by a leafFunc to end the iteration early.
 var errStopIteration = errors.New("stop iteration")
 
-// forEach calls fn for the leaves of each archive file that wanted selects, then for the journal's.
+// forEach calls fn for the Merkle tree leaves in each archive file for which wanted returns true, and then for
+// the leaves that are still in the tenant's journal.
 func (l *leafReader) forEach(request bulkhead.RequestID, wanted func(a *command.ArchiveReceipts) bool, fn leafFunc) error {
 	first, after := uint64(0), uint64(0)
 	for i := range l.archived {
@@ -89,7 +90,8 @@ func (l *leafReader) readFromWorker(q url.Values, body io.Reader, first, end uin
 	return nil
 }
 
-// findReceipt returns the final receipt of a request, and its index.
+// findReceipt returns the final billing record (receipt) of a request, and its index in the tenant's Merkle
+// tree.
 func (l *leafReader) findReceipt(request bulkhead.RequestID) (r *receipt.Receipt, index uint64, err error) {
 	startedAt := request.Time().UnixMilli()
 	mayContain := func(a *command.ArchiveReceipts) bool { return a.Until >= startedAt }

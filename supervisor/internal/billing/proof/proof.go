@@ -17,7 +17,8 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// checkpointOrigin returns the origin line that identifies a tenant's receipt log in a checkpoint.
+// checkpointOrigin returns the first line of a signed Merkle tree head (a checkpoint), which identifies the
+// cluster and the tenant whose receipts the tree holds.
 func checkpointOrigin(cluster string, r *receipt.Receipt) string {
 	return cluster + "/receipts/" + string(r.Tenant)
 }
@@ -63,8 +64,8 @@ func VerifyBody(r *receipt.Receipt, hash string, body []byte) error {
 	return errors.New("the content does not match the receipt")
 }
 
-// VerifyStatement checks the signature of a statement, and that the statement commits to the same
-// tree of receipts as c, the checkpoint in the proof of r.
+// VerifyStatement checks the signature of a monthly bill (statement), and that the bill names the same Merkle
+// tree of receipts as c, the signed tree head from the inclusion proof of r.
 func VerifyStatement(r *receipt.Receipt, c audit.Checkpoint, signed []byte, key note.Verifier) error {
 	s, err := archive.VerifyStatement(signed, key)
 	switch {

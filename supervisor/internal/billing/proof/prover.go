@@ -16,8 +16,8 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// Prover archives and proves receipts. Its fields are set before its first use and not changed
-// afterwards. Its methods may be called concurrently.
+// Prover archives receipts, the billing records of requests, and builds Merkle inclusion proofs for them. Its
+// fields are set before its first use and not changed afterwards. Its methods may be called concurrently.
 type Prover struct {
 	Cluster archive.Cluster
 	Files   archive.BlobStore
@@ -32,13 +32,13 @@ type Prover struct {
 	Key    note.Verifier
 }
 
-// LeafFetcher requests receipt leaves from the tenant's worker. If body is nil, the worker reads its
-// journal; otherwise it decrypts the archive file in body.
+// LeafFetcher requests leaves of the Merkle tree of receipts from the tenant's worker. If body is nil, the
+// worker reads them from its journal; otherwise it decrypts the archive file in body.
 type LeafFetcher func(ctx context.Context, q url.Values, body io.Reader) (io.ReadCloser, error)
 
-// Prove returns an inclusion proof for the final receipt of a request. The proof's checkpoint is that
-// of the first statement that covers the receipt. If there is no such statement yet, the checkpoint
-// covers all committed receipts.
+// Prove returns a Merkle inclusion proof for the final billing record (receipt) of a request. The proof refers
+// to the tree of the first monthly statement that covers the receipt. If there is no such statement yet, it
+// refers to the tree of all committed receipts.
 func (p *Prover) Prove(
 	ctx context.Context, tenant bulkhead.TenantID, request bulkhead.RequestID, fetch LeafFetcher,
 ) (*wire.ReceiptProof, error) {

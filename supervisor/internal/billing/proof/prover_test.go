@@ -58,7 +58,7 @@ func TestReceiptOfAnotherTenantCannotBeProven(t *testing.T) {
 	r.Tenant = "globex"
 	forged := r.AppendJSON(nil)
 	leaf := receipt.LeafHash(forged)
-	root := 5 + len("acme") + 4*8 // see receipt.Batch
+	root := 5 + len("acme") + 4*8 // offset of the Merkle root in the encoded receipt.Batch
 	signature, body := root+32+4, root+32+4+ed25519.SignatureSize
 	copy(raw[root:], leaf[:]) // The root of a tree with one leaf is that leaf.
 	copy(raw[body:], leaf[:])
@@ -145,7 +145,7 @@ func TestSmallArchiveFilesAreLimitedByQuota(t *testing.T) {
 		t.Fatal(err)
 	}
 	many := make([]receipt.Receipt, 1000)
-	for part := range 17 { // Exceed the cardinality limit.
+	for part := range 17 { // Report more distinct usage rows than the cluster state allows per tenant.
 		for i := range many {
 			many[i] = receipt.Receipt{
 				Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()),

@@ -98,8 +98,8 @@ func (c *contentionTracker) recordRequest(t *tenant, now time.Time) {
 	}
 }
 
-// slotsPerTenant returns the number of admission slots per tenant: AdmissionSlots while several tenants
-// are sending requests, and UncontendedAdmissionSlots otherwise.
+// slotsPerTenant returns how many requests of one tenant may be in the process of being handed to its worker
+// at once: AdmissionSlots while several tenants are sending requests, and UncontendedAdmissionSlots otherwise.
 func (c *contentionTracker) slotsPerTenant(limits *TenantLimits) int {
 	if time.Now().UnixNano()-c.changedAtNanos.Load() < int64(contentionWindow) {
 		return limits.AdmissionSlots

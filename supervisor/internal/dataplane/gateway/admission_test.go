@@ -86,7 +86,8 @@ func TestAdmissionSlotIsReleasedAfterTimeout(t *testing.T) {
 	})
 }
 
-// The lower limit applies from a second tenant's request until contentionWindow has passed.
+// A tenant's concurrency limit drops to AdmissionSlots when a second tenant sends a request, and rises again
+// after contentionWindow.
 func TestAdmissionLimitDropsUnderContention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := TenantLimits{}.withDefaults()

@@ -107,7 +107,8 @@ func TestExactlyOneValidCredentialIsRequired(t *testing.T) {
 	}
 }
 
-// This includes unknown paths and every method. Only health checks work without a key.
+// Every request needs an API key, including those for unknown paths and with any method. Only health checks
+// work without a key.
 func TestEveryRouteNeedsAKey(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) { c.ListenerLimits.FailuresPerMin = 1 << 30 })
 	paths := []string{"/", "/v1", "/healthz", "/metrics", "/admin/v1/tenants", "/v1/unknown", "/v1/models/x"}

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// maxSmallBodyBytes is the largest body, in bytes, that fits a small buffer next to typical headers.
+	// maxSmallBodyBytes is the largest request body, in bytes, that fits into a buffer of smallBufferBytes
+	// together with typical headers.
 	maxSmallBodyBytes = 4 << 10
 	// maxBufferedBody is the largest body, in bytes, that is read completely before the worker
 	// is acquired. Longer bodies are streamed.

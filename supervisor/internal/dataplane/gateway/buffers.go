@@ -13,7 +13,7 @@ const (
 // bufferPool pools byte buffers of the three standard sizes. It is safe for concurrent use.
 type bufferPool struct{ small, copy, large sync.Pool }
 
-// get returns a buffer of size bytes. Only the sizes above are pooled.
+// get returns a buffer of size bytes. Only smallBufferBytes, copyBufferBytes and largeBufferBytes are pooled.
 func (p *bufferPool) get(size int) []byte {
 	switch size {
 	case smallBufferBytes:

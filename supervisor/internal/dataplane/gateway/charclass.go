@@ -9,7 +9,7 @@ const (
 	classTarget                       // request target except '%': RFC 3986 without '#', plus [ ] which SDKs send in queries
 	classHost                         // Host: names, addresses and ports
 	classHex                          // hexadecimal digits
-	classID                           // resource ids
+	classID                           // characters allowed in a resource ID within a URL path
 	classTag                          // printable ASCII: tag values and forwarded header values
 	classBase64                       // base64url without padding
 )

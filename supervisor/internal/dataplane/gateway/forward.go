@@ -23,10 +23,11 @@ type workerRequest struct {
 	hasMoreBody bool   // a part of the body is still to be read and sent
 	chunked     bool   // the body is sent with chunked encoding
 
-	sentBody        []byte         // body bytes that were sent after prefix, kept for a resend
-	buffersReleased bool           // the buffers were released, so the body cannot be sent again
-	failedEpoch     bulkhead.Epoch // epoch of the local worker that failed to respond; 0 if none did
-	lostConnCount   int            // connections that were lost without a response
+	sentBody        []byte // body bytes that were sent after prefix, kept for a resend
+	buffersReleased bool   // the buffers were released, so the body cannot be sent again
+	// Generation (epoch) of the local worker process that failed to respond; 0 if none did.
+	failedEpoch   bulkhead.Epoch
+	lostConnCount int // number of worker connections that were lost without a response
 }
 
 // forward sends the admitted request to the tenant's worker and the worker's response
@@ -52,8 +53,8 @@ func (x *exchange) forward() {
 	}
 }
 
-// tryOnce sends the request once. If the response begins, it is copied to the client, and try
-// returns nil. After errNoResponse the request may be sent again.
+// tryOnce sends the request to the worker once. If the response begins, it is copied to the client, and
+// tryOnce returns nil. After errNoResponse the request may be sent again.
 func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 	worker, conn, stop, err := x.acquireAndConnect(out)
 	if err != nil && out.lostConnCount > 0 {
@@ -185,9 +186,9 @@ func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *w
 	}
 }
 
-// connectAndSend writes out.prefix to the worker over a pooled or a new connection. It retries
-// only if a pooled connection accepted no byte. Until stop is called, l is closed when
-// the client disconnects, so that the worker notices the disconnect.
+// connectAndSend writes out.prefix to the worker over a pooled or a new connection. It retries only if a
+// pooled connection accepted no byte. Until stop is called, conn is closed when the client disconnects, so
+// that the worker notices the disconnect.
 func (x *exchange) connectAndSend(worker Worker, out *workerRequest) (conn *workerConn, stop func() bool, err error) {
 	for {
 		conn, err := x.workerConn(worker)
@@ -240,7 +241,7 @@ func (x *exchange) sendRemainingBody(conn *workerConn, out *workerRequest) error
 	if !out.hasMoreBody {
 		return nil
 	}
-	const lead, tail = 16, 2 // room for a chunk's size line and its end
+	const lead, tail = 16, 2 // bytes reserved for a chunk's size line and for its final CRLF
 	buf := x.g.buffers.get(copyBufferBytes)
 	defer x.g.buffers.put(buf)
 	for out.hasMoreBody {

@@ -67,9 +67,8 @@ type AcquireRequest struct {
 
 // Workers finds the worker of a tenant, on any node of the cluster.
 type Workers interface {
-	// Acquire returns the tenant's worker and keeps it from hibernating until Release.
-	// It starts or wakes the worker if necessary, and blocks until the worker serves or
-	// ctx is done.
+	// Acquire returns the tenant's worker and keeps it from being stopped for idleness until Release. It
+	// starts the worker if necessary, and blocks until the worker serves or ctx is done.
 	//
 	// A *bulkhead.Error is sent to the client unchanged. It must be of kind
 	// Unavailable, PermissionDenied or, for a limit on the worker's node, RateLimited.
@@ -78,17 +77,19 @@ type Workers interface {
 	Acquire(ctx context.Context, call AcquireRequest) (Worker, error)
 }
 
-// Worker is an acquired worker process, which does not hibernate before Release.
+// Worker is a tenant's worker process that is in use by a request. It is not stopped for idleness before
+// Release is called.
 type Worker interface {
-	// Epoch returns the worker's epoch; connections are reused only within one epoch. 0
-	// means a worker on another node. Then Dial returns the one connection made for
-	// this request, which is never reused. If a write to that connection fails, it is
+	// Epoch returns the worker's generation number, which grows with each start of the tenant's worker.
+	// Connections are reused only within one epoch. 0 means a worker on another node. Then Dial returns the
+	// one connection made for this request, which is never reused. If a write to that connection fails, it is
 	// unknown which bytes arrived.
 	Epoch() bulkhead.Epoch
 	// Dial opens a connection to the worker's request socket. It must not be called
 	// after Release, but the connection may stay open longer.
 	Dial(ctx context.Context) (net.Conn, error)
-	// Release allows the worker to hibernate again. It must be called exactly once.
+	// Release ends the request's use of the worker, which may then be stopped when it is idle. It must be
+	// called exactly once.
 	Release()
 }
 
@@ -108,8 +109,8 @@ type Config struct {
 
 	// TrustedProxies lists the load balancers that may report the client's address.
 	TrustedProxies []netip.Prefix
-	// UseForwardedFor selects how they report it: in the X-Forwarded-For header of each request
-	// if true, and with the PROXY protocol otherwise.
+	// UseForwardedFor selects how trusted proxies report the client's address: in the X-Forwarded-For header
+	// of each request if true, and with the PROXY protocol otherwise.
 	UseForwardedFor bool
 	// Available reports whether load balancers should send requests to this node. The default is
 	// Keys.Ready.
@@ -265,8 +266,8 @@ func (g *Gateway) stopAccepting() {
 	})
 }
 
-// Disconnect closes the idle connections to the tenant's worker. It is called when the
-// worker's process has ended, so that no connection stays open until the next epoch.
+// Disconnect closes the idle connections to the tenant's worker. It is called when the worker's process has
+// ended, so that no dead connection stays open until the next worker starts.
 func (g *Gateway) Disconnect(id bulkhead.TenantID) {
 	if t, ok := g.tenants.Load(id); ok {
 		t.(*tenant).pool.closeIdle(time.Time{})

@@ -31,7 +31,7 @@ type exchange struct {
 	identity      Identity
 	endpoint      *bulkhead.EndpointSpec
 	path          string // path of the request to the worker
-	reservedBytes int64  // bytes counted in tenant.bufferedBytes
+	reservedBytes int64  // buffer bytes that this request counts against its tenant's limit
 
 	startedAt         time.Time
 	body              bodyReadState

@@ -59,8 +59,8 @@ func (l *ipLimiter) addConn(a netip.Addr, shared bool) *sourceCounters {
 	return s
 }
 
-// markAuthenticated records that a connection of s has its first authenticated request. From then
-// on the connection counts for a tenant.
+// markAuthenticated records that a connection from the address of s has carried its first authenticated
+// request. From then on it counts against a tenant's limit instead of the address's.
 func (l *ipLimiter) markAuthenticated(s *sourceCounters) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -18,7 +18,8 @@ type TenantLimits struct {
 	// UncontendedAdmissionSlots replaces AdmissionSlots while no other tenant is active. The
 	// default is 64.
 	UncontendedAdmissionSlots int
-	// AdmissionSlotTimeout is the longest time that a request holds a slot. The default is 20 ms.
+	// AdmissionSlotTimeout is the longest time that a request counts against AdmissionSlots while it waits for
+	// the worker's response. The default is 20 ms.
 	AdmissionSlotTimeout time.Duration
 
 	BufferedBytes   int64         // limit on request and response bytes buffered in the gateway; default 16 MiB
@@ -58,10 +59,10 @@ func (c TenantLimits) withDefaults() TenantLimits {
 type ListenerLimits struct {
 	HeaderTimeout  time.Duration // time limit for the TLS handshake, and for reading a request's headers; default 5 s
 	IdleTimeout    time.Duration // longest pause between requests of a connection; default 120 s
-	Connections    int           // client connections in total; default 16384
-	PerIP          int           // unauthenticated connections per address (IPv6: per /64); default 1024
+	Connections    int           // limit on the total number of client connections; default 16384
+	PerIP          int           // limit on unauthenticated connections per address (IPv6: per /64); default 1024
 	FailuresPerMin int           // invalid credentials per address and minute before 401 becomes 429; default 120
-	Streams        int           // concurrent HTTP/2 streams of a connection; default 128
+	Streams        int           // limit on concurrent HTTP/2 streams per connection; default 128
 }
 
 func (d ListenerLimits) withDefaults() ListenerLimits {

@@ -256,7 +256,7 @@ func TestReadDeadlinesDoNotCancelRunningRequest(t *testing.T) {
 	}
 }
 
-// The worker's connection is closed too.
+// A client that stops reading its response is disconnected, and the connection to the worker is closed too.
 func TestClientThatStopsReadingIsDisconnected(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) { c.TenantLimits.WriteTimeout = 300 * time.Millisecond })
 	gone := make(chan error, 1)
@@ -283,7 +283,8 @@ func TestClientThatStopsReadingIsDisconnected(t *testing.T) {
 	}
 }
 
-// Requests that wait for a worker fill the in-flight limit, but the tenant is not at fault.
+// Requests that wait for an unavailable worker fill the in-flight limit. The tenant is not at fault, so
+// further requests get 503 instead of 429.
 func TestLimitReachedWithoutWorkerReturns503(t *testing.T) {
 	waits, release := make(chan struct{}, 2*unavailableThreshold), make(chan struct{})
 	gone := bulkhead.NewError(bulkhead.CodeTenantUnavailable, "Try again.")

@@ -18,7 +18,7 @@ type connTracker struct {
 	mu           sync.Mutex
 	tenant       *tenant // nil until a request is authenticated
 	closed       bool
-	streamResets int       // HTTP/2 streams that the client reset before a response
+	streamResets int       // number of HTTP/2 streams that the client reset before a response
 	windowStart  time.Time // start of the resetWindow that streamResets counts
 }
 

@@ -90,7 +90,8 @@ func decodeTag(v string) (tag string, ok bool) {
 	return v, utf8.RuneCountInString(v) <= maxTagChars && !strings.ContainsFunc(v, unicode.IsControl)
 }
 
-// requestMeta returns the authenticated facts about the request that the worker relies on.
+// requestMeta returns the metadata that the gateway sends to the worker with the request, such as the
+// authenticated key. The worker trusts it.
 func (x *exchange) requestMeta() control.RequestMeta {
 	return control.RequestMeta{Request: x.id, Key: x.identity.Key, Rev: x.identity.Rev, User: x.identity.User, Client: x.clientAddr}
 }

@@ -14,10 +14,10 @@ import (
 // the headers, to learn the outcome of the earlier tries.
 const maxTries = 3
 
-// prepareResend prepares out for another worker after the connection failed with err before a
-// response arrived. It reports whether the request may be sent again. The next worker checks the
-// tenant's journal and executes the request only if no provider can have received it. If the
-// body is no longer buffered, the worker only reports the outcome of the earlier try.
+// prepareResend prepares out for another worker after the connection failed with err before a response
+// arrived. It reports whether the request may be sent again. The next worker checks the tenant's durable
+// record of provider calls (the journal) and executes the request only if no provider can have received it. If
+// the body is no longer buffered, the worker only reports the outcome of the earlier try.
 func (x *exchange) prepareResend(out *workerRequest, err error) bool {
 	out.lostConnCount++
 	if out.lostConnCount == maxTries || errors.Is(err, os.ErrDeadlineExceeded) {

@@ -72,8 +72,8 @@ func (resp *workerResponse) close() {
 	resp.buf = nil
 }
 
-// readHeaders reads the response's status into a.status and its headers into h, and skips
-// 1xx responses. After an error, h may hold some of the headers.
+// readHeaders reads the response's status into resp.status and its headers into h, and skips 1xx responses.
+// After an error, h may hold some of the headers.
 func (resp *workerResponse) readHeaders(h http.Header) error {
 	for {
 		head, err := resp.nextHeaderBlock()
@@ -207,7 +207,7 @@ func (resp *workerResponse) selectFraming() error {
 	return nil
 }
 
-// bodyEnded reports whether next has returned the whole body.
+// bodyEnded reports whether nextBodyPiece has returned the whole body.
 func (resp *workerResponse) bodyEnded() bool {
 	if resp.chunked {
 		return resp.chunkParser.phase == inHeaders

@@ -13,7 +13,7 @@ import (
 const (
 	openAIPrefix    = "/openai"
 	anthropicPrefix = "/anthropic"
-	rerankV2Path    = "/v2/rerank" // Cohere's clients
+	rerankV2Path    = "/v2/rerank" // the rerank path that Cohere's clients use
 )
 
 // cleanPath normalizes raw, the path of RequestURI as the client sent it. It removes empty

@@ -52,7 +52,7 @@ func TestEventsAreForwardedWithoutBuffering(t *testing.T) {
 	}
 }
 
-// The sizes lie around the boundaries of the buffers.
+// The tested response sizes are just below, at and above the sizes of the gateway's buffers.
 func TestResponsesAreForwardedUnchanged(t *testing.T) {
 	r := newTestGateway(t, nil)
 	body := ""
@@ -139,7 +139,7 @@ func TestVeryLongEventLineIsForwarded(t *testing.T) {
 	}
 }
 
-// The response must not look complete to the client.
+// A response that the worker leaves incomplete must not look complete to the client.
 func TestTruncatedResponseAbortsConnection(t *testing.T) {
 	for name, text := range map[string]string{
 		"length":    "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf",
@@ -162,7 +162,7 @@ func TestTruncatedResponseAbortsConnection(t *testing.T) {
 	}
 }
 
-// None of the worker's headers may reach the client.
+// If the worker's response is malformed, the client gets 502 and none of the worker's headers.
 func TestMalformedWorkerResponseBecomes502(t *testing.T) {
 	for name, text := range map[string]string{
 		"nothing":          "",

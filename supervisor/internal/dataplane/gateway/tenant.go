@@ -16,13 +16,14 @@ type tenant struct {
 	metrics *tenantMetrics
 	pool    workerConnPool
 
-	admission          admissionQueue
-	connections        atomic.Int64
-	inFlight           atomic.Int64
-	bufferedBytes      atomic.Int64
-	delayedRejections  atomic.Int64
-	waitingRequests    atomic.Int64 // requests that wait for a worker
-	unavailableAtNanos atomic.Int64 // when limitError last saw unavailableThreshold waiting requests, in Unix nanoseconds
+	admission         admissionQueue
+	connections       atomic.Int64
+	inFlight          atomic.Int64
+	bufferedBytes     atomic.Int64
+	delayedRejections atomic.Int64
+	waitingRequests   atomic.Int64 // number of requests that are waiting for a worker
+	// When the worker last seemed unavailable because many requests were waiting for it, in Unix nanoseconds.
+	unavailableAtNanos atomic.Int64
 }
 
 // unavailableThreshold is the number of waiting requests above which a tenant's worker is assumed
@@ -33,9 +34,9 @@ const unavailableThreshold = 8
 // still be the reason that the tenant is at its limits.
 const backlogWindow = 3 * time.Second
 
-// limitError returns the error for a request that exceeds a limit. That is normally limit. If
-// requests have piled up because the worker is moving or starting, it is errStarting (503),
-// because the tenant is not at fault.
+// limitError returns the error for a request that exceeds one of the tenant's limits. That is normally the
+// parameter limit. If requests have piled up because the worker is starting or moving to another node, it is
+// errStarting (503), because the tenant is not at fault.
 func (t *tenant) limitError(limit *bulkhead.Error, now time.Time) *bulkhead.Error {
 	if t.waitingRequests.Load() >= unavailableThreshold {
 		t.unavailableAtNanos.Store(now.UnixNano())

@@ -279,7 +279,7 @@ func TestKeyIsRejectedOutsideItsSourceRanges(t *testing.T) {
 	}
 }
 
-// This includes failures that get 429 instead of 401.
+// OnAuthFailure is called for every rejected credential, including those that get 429 instead of 401.
 func TestEveryAuthFailureIsReported(t *testing.T) {
 	refused := new(authFailures)
 	r := newTestGateway(t, func(c *Config) { c.OnAuthFailure, c.ListenerLimits.FailuresPerMin = refused.add, 1 })

@@ -34,8 +34,9 @@ func (l *workerConn) Close() error {
 	return err
 }
 
-// workerConnPool holds a tenant's idle connections to one epoch of the tenant's worker,
-// ordered by last use. It is safe for concurrent use.
+// workerConnPool holds the idle connections to a tenant's current worker process, ordered by last use. The
+// process is identified by its epoch, a number that grows with each start. The pool is safe for concurrent
+// use.
 type workerConnPool struct {
 	openConns *atomic.Int64 // open connections of all tenants, for the metrics
 
@@ -45,10 +46,9 @@ type workerConnPool struct {
 	closed bool
 }
 
-// get returns an idle connection to the worker of that epoch, or nil. The first call
-// for a newer epoch closes the connections of the older epoch. For epoch 0, a worker on
-// another node, get always returns nil: only sending a request would show whether an
-// old connection still works.
+// get returns an idle connection to the worker process with the given generation number (epoch), or nil. The
+// first call for a newer epoch closes the connections of the older epoch. For epoch 0, a worker on another
+// node, get always returns nil: only sending a request would show whether an old connection still works.
 func (p *workerConnPool) get(epoch bulkhead.Epoch) *workerConn {
 	if epoch == 0 {
 		return nil
@@ -66,8 +66,8 @@ func (p *workerConnPool) get(epoch bulkhead.Epoch) *workerConn {
 	return nil
 }
 
-// put returns l to the pool, or closes l if the pool is full, closed or of another
-// epoch. No response may be outstanding on l.
+// put returns l to the pool, or closes l if the pool is full or closed, or if l leads to a different worker
+// process than the pool's connections. No response may be outstanding on l.
 func (p *workerConnPool) put(l *workerConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,7 +79,8 @@ func (p *workerConnPool) put(l *workerConn) {
 	p.idle = append(p.idle, l)
 }
 
-// advanceEpochLocked switches the pool to a newer epoch and closes the older epoch's connections.
+// advanceEpochLocked switches the pool to a newer worker process, identified by epoch, and closes the
+// connections to the previous one.
 func (p *workerConnPool) advanceEpochLocked(epoch bulkhead.Epoch) {
 	if epoch <= p.epoch {
 		return

@@ -62,8 +62,8 @@ func parsePrefixes(cidrs []string) []netip.Prefix {
 	return out
 }
 
-// TenantRoute holds the current status and placement of a tenant. The Table keeps one per tenant
-// for its whole lifetime.
+// TenantRoute holds whether a tenant is suspended and which node serves it. The Table keeps the same
+// TenantRoute for a tenant for as long as the Table exists.
 type TenantRoute struct {
 	ID bulkhead.TenantID
 
@@ -74,19 +74,19 @@ type TenantRoute struct {
 // tenantStatus is an immutable snapshot of a tenant's record in the cluster state.
 type tenantStatus struct {
 	rev       uint64
-	suspended bool // client requests are rejected; a tenant that is being erased can still be queried
+	suspended bool // client requests are rejected; admin queries still work while the tenant's data is being erased
 	placement Placement
 }
 
 // Placement describes on which node a tenant is served.
 type Placement struct {
-	// Suspended is true if the tenant is suspended or deleted, so no worker may run. It is false
-	// during an erasure, because the export needs the worker.
+	// Suspended is true if the tenant is suspended or deleted, so no worker may run. It is false while the
+	// tenant's data is being erased, because the worker must export that data first.
 	Suspended bool
 
 	Assigned string         // node that may serve the tenant; empty if there is none
-	Node     string         // node on which the current epoch began
-	Epoch    bulkhead.Epoch // current epoch; 0 if no worker was ever started
+	Node     string         // node on which the tenant's most recent worker was started
+	Epoch    bulkhead.Epoch // generation number of the most recent worker; 0 if none was ever started
 
 	// Changed is closed when any of the other fields changes.
 	Changed <-chan struct{}
@@ -103,7 +103,7 @@ func (r *TenantRoute) Suspended() bool { return r.status.Load().suspended }
 // Rev returns the Raft index of the last change to the tenant's configuration.
 func (r *TenantRoute) Rev() uint64 { return r.status.Load().rev }
 
-// Placement returns a consistent snapshot of the tenant's placement.
+// Placement returns a consistent snapshot of where the tenant's worker runs.
 func (r *TenantRoute) Placement() Placement { return r.status.Load().placement }
 
 // setStatus replaces the tenant's status and signals a changed placement. The caller holds Table.mu.

@@ -8,7 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// The tenant keeps its placement, because the export queries its worker.
+// A tenant that is being erased rejects requests but stays assigned to its node, because its worker must
+// export its data.
 func TestTenantIsSuspendedDuringErasure(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))

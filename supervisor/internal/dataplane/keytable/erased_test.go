@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 )
 
-// An erasure removes the hashes of keys. A table that was not synced during the erasure must still
-// drop the keys.
+// Erasing a tenant removes the hashes of its API keys from the cluster state. A table that was not synced
+// during the erasure must still drop the keys.
 func TestErasedKeysAreRemoved(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))

@@ -16,7 +16,7 @@ type Table struct {
 
 	mu        sync.Mutex                                         // held by Sync; readers never take it
 	view      *state.View                                        // state that the table mirrors; nil before the first Sync
-	usedSlots int                                                // occupied slots
+	usedSlots int                                                // number of occupied slots in the hash table
 	tenants   atomic.Pointer[map[bulkhead.TenantID]*TenantRoute] // copied on write
 
 	raftIndex atomic.Uint64 // Raft index of the mirrored state
@@ -62,7 +62,8 @@ func (t *Table) Lookup(hash *[32]byte) *Entry {
 	}
 }
 
-// Tenant returns the route of an existing or deleted tenant, or nil if the tenant is unknown.
+// Tenant returns the status and node assignment of an existing or deleted tenant, or nil if the tenant is
+// unknown.
 func (t *Table) Tenant(id bulkhead.TenantID) *TenantRoute { return (*t.tenants.Load())[id] }
 
 // Len returns the number of keys, including revoked keys.
@@ -178,8 +179,8 @@ func (t *Table) rebuild(v *state.View) {
 	t.slots.Store(s)
 }
 
-// route returns the route of a tenant and creates it if necessary. Deleted tenants have routes
-// too, because their revoked keys stay in the table.
+// route returns the TenantRoute, which holds a tenant's status and node assignment, and creates it if
+// necessary. Deleted tenants have one too, because their revoked keys stay in the table.
 func (t *Table) route(v *state.View, id bulkhead.TenantID) *TenantRoute {
 	if r := t.Tenant(id); r != nil {
 		return r
@@ -188,9 +189,9 @@ func (t *Table) route(v *state.View, id bulkhead.TenantID) *TenantRoute {
 	return t.Tenant(id)
 }
 
-// setTenants updates the status of the tenants in ids and creates missing routes. A tenant that
-// is deleted or being erased counts as suspended. During an erasure it keeps its placement,
-// because the export queries its worker.
+// setTenants updates the TenantRoute of each tenant in ids from v, and creates missing ones. A tenant that is
+// deleted or being erased counts as suspended. While it is being erased it stays assigned to its node, because
+// its worker must export its data.
 func (t *Table) setTenants(v *state.View, ids []bulkhead.TenantID) {
 	present := *t.tenants.Load()
 	grown := present

@@ -192,7 +192,7 @@ func TestLookupComparesTheWholeHash(t *testing.T) {
 		}
 	}
 	twin := &Entry{KeyID: "twin", hash: e.hash}
-	twin.hash[31] ^= 1 // same first slot
+	twin.hash[31] ^= 1 // The hash differs only in its last byte, so probing starts at the same slot.
 	table.add(twin)
 	h := twin.hash
 	if table.Lookup(&h) != twin || table.find("k1") != e {
@@ -294,7 +294,8 @@ func TestLookupDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// The bound is relative to a Go map in the same run, because machines differ and may be busy.
+// The time limit for a lookup is relative to a Go map in the same run, because machines differ and may be
+// busy.
 func TestLookupIsNoSlowerThanAMap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a million keys")

@@ -19,7 +19,8 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// The placement changes with the tenant's assignment, epoch and suspension, and with nothing else.
+// Placement.Changed fires when the tenant is assigned to a node, starts a new worker or is suspended, and on
+// no other change.
 func TestPlacementChangesAreSignaled(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))

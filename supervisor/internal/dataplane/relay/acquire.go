@@ -50,8 +50,9 @@ func (r *Router) Acquire(ctx context.Context, req gateway.AcquireRequest) (gatew
 	return &remoteWorker{stream: f.stream}, nil
 }
 
-// acquire acquires the tenant's worker, for its query socket if query is set. While the tenant is
-// moving, it retries until it succeeds, the request is rejected or the deadline passes.
+// acquire finds and reserves the tenant's worker, on this or another node. If query is set, it is for the
+// worker's socket for admin queries instead of inference requests. While the tenant is moving between nodes,
+// acquire retries until it succeeds, the request is rejected or the deadline passes.
 func (r *Router) acquire(ctx context.Context, req gateway.AcquireRequest, query bool) (acquiredWorker, error) {
 	route := r.cfg.Table.Tenant(req.Tenant)
 	if route == nil {
@@ -86,7 +87,7 @@ type workerLookup struct {
 	isQuery bool
 	route   *keytable.TenantRoute
 
-	deadline    time.Time     // when to give up; extended while an owner is starting the worker
+	deadline    time.Time     // when to give up; extended while the tenant's node is starting the worker
 	maxDeadline time.Time     // limit for extensions of deadline
 	backoff     time.Duration // current backoff between attempts
 	waitCounts  *waitCounts   // the tenant's counters while this request is waiting; otherwise nil
@@ -118,8 +119,9 @@ func (l *workerLookup) tryAcquire(ctx context.Context, placement *keytable.Place
 	return acquiredWorker{stream: s}, err
 }
 
-// isSuspended reports whether a tenant is closed to the request. Queries are still allowed while
-// the tenant is being erased, because its export needs them.
+// isSuspended reports whether a request must be rejected because its tenant is suspended, deleted or being
+// erased. Admin queries (query is true) are still allowed during an erasure, because they export the tenant's
+// data.
 func isSuspended(route *keytable.TenantRoute, placement *keytable.Placement, query bool) bool {
 	if placement.Suspended {
 		return true

@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// appliedRequest is the input of MethodApplied.
+// appliedRequest asks another node, through MethodApplied, to respond once the change at a Raft index is in
+// effect there.
 type appliedRequest struct {
 	Index   uint64              `json:"index"`
 	Tenants []bulkhead.TenantID `json:"tenants,omitempty"` // tenants whose workers must apply the change; empty means all
@@ -28,8 +29,8 @@ const (
 	appliedTimeout    = 10 * time.Second       // time limit for a node to apply a change, per call
 	appliedRetryDelay = 200 * time.Millisecond // pause before a failed call is repeated
 
-	// leaseWatchDelay is how long a node may take to confirm before the caller also starts
-	// waiting for the node's lease to expire.
+	// leaseWatchDelay is how long WaitApplied waits for a node to confirm a change before it also starts
+	// waiting for the node's lease, its time-limited right to serve requests, to expire.
 	leaseWatchDelay = time.Second
 )
 
@@ -61,7 +62,8 @@ func (r *Router) WaitAppliedFor(ctx context.Context, index uint64, tenants ...bu
 	return errors.Join(failures...)
 }
 
-// ServeApplied handles MethodApplied.
+// ServeApplied handles another node's MethodApplied call. It responds once the change at the requested Raft
+// index is in effect on this node.
 func (r *Router) ServeApplied(ctx context.Context, _ string, raw json.RawMessage) (any, error) {
 	var in appliedRequest
 	if err := json.Unmarshal(raw, &in); err != nil {

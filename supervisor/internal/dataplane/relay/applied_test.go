@@ -57,7 +57,7 @@ func testWaitAppliedWaitsForLaggingNode(t *testing.T, network testNetwork) {
 	}
 }
 
-// This holds for local and for remote workers.
+// WaitApplied returns only once the workers have applied the change, both on this node and on others.
 func TestWaitAppliedWaitsForWorkers(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	for _, id := range []string{"n1", "n2"} {

@@ -7,13 +7,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// minFenceInterval is the minimum time between two checks for streams of old epochs.
+// minFenceInterval is the minimum time between two checks for streams to workers that have been replaced.
 const minFenceInterval = 100 * time.Millisecond
 
-// Run closes streams whose tenant has begun a newer epoch. The old worker's records are
-// no longer accepted, so its requests cannot succeed, and its node may have died
-// unnoticed. When ctx ends, Run closes all streams; the gateway must have drained
-// before.
+// Run closes the streams to remote workers that have been replaced by a newer generation (epoch). The cluster
+// no longer accepts a replaced worker's records, so its requests cannot succeed, and its node may have died
+// unnoticed. When ctx ends, Run closes all streams; the gateway must have drained before.
 func (r *Router) Run(ctx context.Context) {
 	for {
 		changed := r.cfg.Table.Changed()
@@ -31,7 +30,7 @@ func (r *Router) Run(ctx context.Context) {
 	}
 }
 
-// fenceOldStreams schedules the closing of every stream whose tenant has begun a newer epoch.
+// fenceOldStreams schedules the closing of every stream to a worker that has been replaced by a newer one.
 func (r *Router) fenceOldStreams() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,7 +46,7 @@ func (r *Router) fenceOldStreams() {
 	}
 }
 
-// fenceLocked closes s after Config.FenceGrace if its epoch is older than epoch. The
+// fenceLocked closes s after Config.FenceGrace if it leads to a worker of an older generation than epoch. The
 // caller must hold r.mu.
 func (r *Router) fenceLocked(s *stream, epoch bulkhead.Epoch) {
 	if s.epoch >= epoch || s.fenceTimer != nil {

@@ -165,7 +165,7 @@ func (c *cluster) assign(tenant, node string) {
 	}
 }
 
-// beginEpoch begins an epoch, as starting a worker does.
+// beginEpoch registers a new worker generation (epoch) for the tenant on node, as starting a worker does.
 func (c *cluster) beginEpoch(tenant bulkhead.TenantID, node string) (bulkhead.Epoch, error) {
 	if err := c.propose(&command.BeginEpoch{Tenant: tenant, Node: node, PublicKey: make([]byte, 32)}); err != nil {
 		return 0, err

@@ -88,7 +88,8 @@ func TestWaitingIsLimitedInTimeCountAndBytes(t *testing.T) {
 	})
 }
 
-// The worker was still starting, so the next owner serves the request exactly once.
+// The tenant's node dies while the worker is still starting, so the node that takes over serves the request
+// exactly once.
 func TestRequestIsRetriedIfOwnerDiesBeforeHandOver(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
@@ -111,7 +112,8 @@ func TestRequestIsRetriedIfOwnerDiesBeforeHandOver(t *testing.T) {
 	}
 }
 
-// The request moves on as soon as the tenant is reassigned, or retries after KeepaliveTimeout.
+// The tenant's node stops responding. The request goes to another node as soon as the tenant is reassigned, or
+// is retried after KeepaliveTimeout.
 func TestUnresponsiveOwnerIsAbandoned(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
@@ -145,7 +147,8 @@ func TestUnresponsiveOwnerIsAbandoned(t *testing.T) {
 	}
 }
 
-// Keepalives from an owner that is starting the worker extend the wait beyond MoveTimeout.
+// While the tenant's node is starting the worker, its keepalive messages extend the request's wait beyond
+// MoveTimeout.
 func TestRequestWaitsForSlowWorkerStart(t *testing.T) { onBothNetworks(t, testSlowStart) }
 
 func testSlowStart(t *testing.T, network testNetwork) {
@@ -166,8 +169,8 @@ func testSlowStart(t *testing.T, network testNetwork) {
 	client.expect(200, "n1 ")
 }
 
-// A worker may never become ready, for example if its journal has no quorum. This holds for local
-// and for relayed requests.
+// The wait ends at AcquireTimeout even if the worker never becomes ready, for example because too few nodes
+// are up to replicate its journal. This holds for local and for relayed requests.
 func TestWaitForWorkerStartEndsAtAcquireTimeout(t *testing.T) { onBothNetworks(t, testStartTimeout) }
 
 func testStartTimeout(t *testing.T, network testNetwork) {
@@ -182,7 +185,8 @@ func testStartTimeout(t *testing.T, network testNetwork) {
 	}
 }
 
-// The next owner receives the request marked as resent.
+// The tenant's node dies after its worker has received the request. The node that takes over receives the
+// request marked as resent.
 func TestRequestIsResentIfOwnerDiesAfterHandOver(t *testing.T) {
 	onBothNetworks(t, testOwnerDiesAfterHandOver)
 }
@@ -213,7 +217,8 @@ func testOwnerDiesAfterHandOver(t *testing.T, network testNetwork) {
 	}
 }
 
-// The owner's next worker receives the request marked as resent.
+// The worker dies after it has received the request. The next worker on the same node receives the request
+// marked as resent.
 func TestRequestIsResentIfWorkerDiesAfterHandOver(t *testing.T) {
 	onBothNetworks(t, testWorkerDiesAfterHandOver)
 }
@@ -275,8 +280,8 @@ func testBrokenStream(t *testing.T, network testNetwork) {
 	}
 }
 
-// The network reports no failure, but the tenant's next epoch has begun on another node. The new
-// owner receives the request marked as resent.
+// The network reports no failure, but another node has started a new worker for the tenant. That worker
+// receives the request marked as resent.
 func TestStreamOfOldEpochIsClosed(t *testing.T) { onBothNetworks(t, testStreamOfOldEpoch) }
 
 func testStreamOfOldEpoch(t *testing.T, network testNetwork) {
@@ -290,7 +295,7 @@ func testStreamOfOldEpoch(t *testing.T, network testNetwork) {
 	client.send(post("acme", "x"))
 	<-entered
 	c.assign("acme", "n3")
-	c.nodes["n3"].roundTrip(t, post("acme", "y"), 200, "n3 ") // This begins the next epoch.
+	c.nodes["n3"].roundTrip(t, post("acme", "y"), 200, "n3 ") // This request starts a new worker for the tenant on n3.
 	client.expect(200, "n3 ")
 	if n := c.nodes["n2"].counterValue(t, c.nodes["n2"].router.metrics.fencedStreams); n != 1 {
 		t.Errorf("%d streams fenced", n)
@@ -312,7 +317,8 @@ func TestReadOnClosedStreamIsNotATimeout(t *testing.T) {
 	}
 }
 
-// The owner is behind the ingress node. The request waits until the owner has the new key.
+// The node that runs the tenant's worker has not applied a new API key yet, but the node that received the
+// request has. The request waits until both know the key.
 func TestNewKeyWaitsForLaggingOwner(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	owner := c.nodes["n1"]
@@ -339,7 +345,8 @@ func TestRequestTimesOutIfOwnerNeverCatchesUp(t *testing.T) {
 	c.nodes["n2"].roundTrip(t, postWith("bh_fresh_0123456789abcdefghijklmnopqrstuvwx", "x"), 503, "tenant_unavailable")
 }
 
-// It still relays requests with known keys, and responds to unknown keys with 503 instead of 401.
+// A node without a lease runs no requests itself. It still relays requests with known keys to other nodes, and
+// responds to unknown keys with 503 instead of 401.
 func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	c.nodes["n1"].roundTrip(t, post("acme", "x"), 200, "n1 ")
@@ -355,7 +362,8 @@ func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
 	c.nodes["n1"].roundTrip(t, postWith("bh_unknown_0123456789abcdefghijklmnopqrstuv", "x"), 503, "cluster_unavailable")
 }
 
-// The old owner rejects the request, and the ingress node finds the new owner once it has caught up.
+// The node that receives the request does not know yet that the tenant has moved. The tenant's old node
+// rejects the request, and the receiving node finds the new one once it has caught up.
 func TestRequestSucceedsAfterIngressNodeMissedMove(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	ingress := c.nodes["n2"]

@@ -50,7 +50,8 @@ func (r *Router) ServeTenant(ctx context.Context, peer string, conn net.Conn) {
 	up.Wait()
 }
 
-// inboundStream is the owner's side of a stream from an ingress node.
+// inboundStream is a stream over which another node (the ingress node) relays a client's request to a worker
+// on this node.
 type inboundStream struct {
 	router      *Router
 	conn        net.Conn
@@ -58,7 +59,7 @@ type inboundStream struct {
 	cancel      context.CancelFunc
 	workerConns chan net.Conn // passes the worker connection to copyToWorker; closed if there is none
 
-	mu                sync.Mutex // serializes responses
+	mu                sync.Mutex // serializes the writing of connectResponse messages
 	finalResponseSent bool       // the final response has been sent
 }
 
@@ -152,8 +153,8 @@ func (s *inboundStream) openWorker(ctx context.Context) (conn net.Conn, done fun
 	return conn, func() { handle.Release(); release() }, handle.Epoch(), nil
 }
 
-// route returns the tenant's route once this node's key table is as new as the ingress node's. It
-// fails if the tenant is not assigned to this node.
+// route returns the tenant's status and node assignment, once this node's key table is as new as that of the
+// node that relayed the request. It fails if the tenant is not assigned to this node.
 func (s *inboundStream) route(ctx context.Context) (*keytable.TenantRoute, error) {
 	r := s.router
 	if r.cfg.Table.Index() < s.req.Rev {
@@ -204,7 +205,7 @@ func (s *inboundStream) connect(ctx context.Context, route *keytable.TenantRoute
 	}
 }
 
-// errorResponse returns the final response for a request that failed with err before it was handed over.
+// errorResponse returns the final response for a request that failed with err before it reached the worker.
 func errorResponse(err error) *connectResponse {
 	if m, ok := errors.AsType[*retryableError](err); ok {
 		e := errUnavailable

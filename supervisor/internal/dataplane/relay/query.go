@@ -10,10 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/gateway"
 )
 
-// Query returns an HTTP client for the query socket of the tenant's worker, on
-// whichever node it runs, and a function that releases the worker. The host name in
-// requests does not matter. Query starts the worker if needed, and waits while the
-// tenant moves.
+// Query returns an HTTP client for admin queries, such as reading the request log, to the tenant's worker on
+// whichever node it runs, and a function that releases the worker. The host name in requests does not matter.
+// Query starts the worker if needed, and waits while the tenant moves between nodes.
 func (r *Router) Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error) {
 	f, err := r.acquire(ctx, gateway.AcquireRequest{Tenant: tenant}, true)
 	if err != nil {
@@ -24,7 +23,7 @@ func (r *Router) Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Cli
 	return client, q.release, nil
 }
 
-// queryDialer opens connections to one tenant's query socket.
+// queryDialer opens connections to the socket on which one tenant's worker serves admin queries.
 type queryDialer struct {
 	router *Router
 	tenant bulkhead.TenantID

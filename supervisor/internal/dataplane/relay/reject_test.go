@@ -12,7 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// Errors of kinds that an owner must not return become 503, and transient errors are retried.
+// Errors from the node that runs the tenant's worker reach the client. Unexpected kinds become 503, and
+// transient errors are retried.
 func TestOwnerErrorsReachClient(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MoveTimeout = time.Second })
 	owner := c.nodes["n1"].workers

@@ -21,7 +21,7 @@ type stream struct {
 	epoch      bulkhead.Epoch
 	once       sync.Once
 	closed     atomic.Bool
-	fenceTimer *time.Timer // closes the stream once its epoch is over; protected by router.mu
+	fenceTimer *time.Timer // closes the stream after its worker has been replaced; protected by router.mu
 }
 
 // Close closes the stream in both directions. It may be called concurrently with Read
@@ -111,8 +111,8 @@ func (r *Router) openRemote(ctx context.Context, l *workerLookup, node string) (
 	return s, nil
 }
 
-// classifyError returns the error for a failure before the request was handed over. It is a
-// *retryableError if another attempt could succeed.
+// classifyError returns the error for a failure before the request reached the worker. It is a *retryableError
+// if another attempt could succeed.
 func (l *workerLookup) classifyError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("acquire the worker of %s: %w", l.req.Tenant, ctx.Err())
@@ -126,7 +126,7 @@ func (l *workerLookup) classifyError(ctx context.Context, err error) error {
 	return &retryableError{cause: err}
 }
 
-// ownerError is an error with which the owner has rejected a request.
+// ownerError is an error with which the node that runs the tenant's worker has rejected a request.
 type ownerError struct{ err *bulkhead.Error }
 
 func (r *ownerError) Error() string { return r.err.Error() }
@@ -162,8 +162,8 @@ func (r *Router) handshake(s *stream, l *workerLookup, node string, timeout *tim
 	return fmt.Errorf("handshake with node %s: %w", node, err)
 }
 
-// trackStream registers a stream that was handed over, so that Run can close it. epoch is the
-// tenant's current epoch.
+// trackStream registers a stream that is connected to a remote worker, so that Run can close it when the
+// worker is replaced. epoch is the generation number of the tenant's current worker.
 func (r *Router) trackStream(s *stream, epoch bulkhead.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

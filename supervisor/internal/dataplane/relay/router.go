@@ -65,23 +65,29 @@ type Config struct {
 
 	Dialer Dialer // required to reach workers on other nodes
 	Caller Caller // required by WaitApplied
-	// HoldsLease reports whether this node holds its lease. If it is nil, the node always does.
+	// HoldsLease reports whether this node holds its lease, the time-limited right to serve tenants. If
+	// HoldsLease is nil, the node is assumed to hold it.
 	HoldsLease func() bool
 	// AdmitRemote counts a request from another node against the tenant's limit on this node; see
 	// gateway.Gateway.AdmitRemote. If it is nil, such requests are not limited.
 	AdmitRemote func(tenant bulkhead.TenantID) (release func(), err error)
 	// Members returns the IDs of the cluster's nodes. It is required by WaitApplied.
 	Members func() []string
-	// WaitLeaseExpired blocks until node certainly holds no lease, which it does for as long as it
-	// keeps renewing it. It returns an error when ctx ends. It is required by WaitApplied.
+	// WaitLeaseExpired blocks until the lease of node, its time-limited right to serve tenants, has certainly
+	// expired. It keeps blocking while the node renews the lease, and returns an error when ctx ends. It is
+	// required by WaitApplied.
 	WaitLeaseExpired func(ctx context.Context, node string) error
 
-	MoveTimeout        time.Duration // maximum time a request waits while its tenant moves; default 6 s
-	AcquireTimeout     time.Duration // maximum total wait, including the worker's startup; default 2 * MoveTimeout
-	KeepaliveTimeout   time.Duration // maximum time between an owner's messages while it starts a worker; default 3 s
-	FenceGrace         time.Duration // time for bytes in transit before a stream of an old epoch is closed; default 2 s
-	MaxWaitingRequests int           // maximum number of waiting requests per tenant; default 256
-	MaxWaitingBytes    int64         // maximum size of waiting requests per tenant; default 8 MiB
+	MoveTimeout    time.Duration // maximum wait while the tenant moves to another node; default 6 s
+	AcquireTimeout time.Duration // maximum total wait, including the worker's startup; default 2 * MoveTimeout
+	// KeepaliveTimeout is the maximum time between the messages of a remote node that is starting a worker.
+	// The default is 3 s.
+	KeepaliveTimeout time.Duration
+	// FenceGrace is the time that bytes in transit get before a stream to a replaced worker is closed. The
+	// default is 2 s.
+	FenceGrace         time.Duration
+	MaxWaitingRequests int   // maximum number of waiting requests per tenant; default 256
+	MaxWaitingBytes    int64 // maximum size of waiting requests per tenant; default 8 MiB
 
 	Metrics prometheus.Registerer // nil disables metrics
 	Log     *zap.Logger           // nil disables logging; keys and bodies are never logged

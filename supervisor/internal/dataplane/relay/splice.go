@@ -7,9 +7,9 @@ import (
 	"sync"
 )
 
-// Sizes of the buffers, in bytes. Each direction of a stream uses an idleBufferBytes, and a
-// busyBufferBytes only while reads fill the buffer. So ten thousand idle streams need 80 MiB
-// instead of 640.
+// Sizes of the copy buffers, in bytes. Each direction of a stream uses a buffer of idleBufferBytes, and one of
+// busyBufferBytes only while reads fill the buffer. Ten thousand idle streams therefore need 80 MiB instead of
+// 640 MiB.
 const (
 	idleBufferBytes = 4 << 10
 	busyBufferBytes = 32 << 10

@@ -45,7 +45,8 @@ func testUserIdentity(t *testing.T, network testNetwork) {
 	}
 }
 
-// This also holds for requests through a node that has not applied the erasure yet.
+// A tenant that is being erased rejects client requests but still serves admin queries. This also holds for
+// requests through a node that has not applied the erasure yet.
 func TestErasureRejectsRequestsButAllowsQueries(t *testing.T) { onBothNetworks(t, testErasure) }
 
 func testErasure(t *testing.T, network testNetwork) {

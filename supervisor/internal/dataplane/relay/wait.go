@@ -10,7 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
 )
 
-// Bounds of the backoff between two attempts. A change of the tenant's placement ends the wait early.
+// Bounds of the backoff between two attempts to reach a worker. The wait ends early if the tenant's node or
+// worker changes.
 const (
 	minBackoff = 20 * time.Millisecond
 	maxBackoff = 500 * time.Millisecond
