@@ -25,8 +25,8 @@ func newRaftLog(l *zap.Logger) *raftLogger {
 	return &raftLogger{log: l.WithOptions(zap.WithCaller(false))}
 }
 
-// isRoutineStartupWarning reports whether msg is a warning that Raft logs during a normal start. Such messages are logged
-// at debug level, because leader changes are reported elsewhere.
+// isRoutineStartupWarning reports whether msg is a warning that Raft logs during a normal start. Such
+// messages are logged at debug level, because leader changes are reported elsewhere.
 func (l *raftLogger) isRoutineStartupWarning(msg string) bool {
 	return msg == "heartbeat timeout reached, starting election" || msg == "skipping application of old log"
 }

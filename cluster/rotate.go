@@ -13,7 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rotationBackupFile is the file that keeps a copy of the Raft log's entries while they are moved to a new segment file.
+// rotationBackupFile is the file that keeps a copy of the Raft log's entries while they are moved to a new
+// segment file.
 const rotationBackupFile = "carry.json"
 
 // maxRotatedEntryBytes is the maximum total size of the entries that rotate moves, in bytes.

@@ -125,8 +125,8 @@ func (cur *cursor) seek(p Point) error {
 	return nil
 }
 
-// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the beginning of the
-// journal if that is later.
+// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the
+// beginning of the journal if that is later.
 func (cur *cursor) lastBoundaryAtOrBefore(seq uint64) (Point, error) {
 	found, err := cur.openSegmentOf(seq)
 	if err != nil || !found {
@@ -253,7 +253,7 @@ func (cur *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err er
 // singleGroupReadBytes is how many bytes are read at once when the cursor skips only a single group of records.
 const singleGroupReadBytes = 8 << 10
 
-// fillBuffer reads up to size bytes at w.nextOffset into buf, after the space for a header.
+// fillBuffer reads up to size bytes at cur.nextOffset into buf, after the space for a header.
 func (cur *cursor) fillBuffer(size int64) ([]byte, error) {
 	need := segment.SectorSize + int(size)
 	if cap(cur.buf) < need {

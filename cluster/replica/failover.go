@@ -275,7 +275,8 @@ func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, loca
 	return errors.Join(errs...)
 }
 
-// positionUnlessFenced returns the local replica's position, or ErrFenced if the replica has since moved to another epoch.
+// positionUnlessFenced returns the local replica's position, or ErrFenced if the replica has since moved to
+// another epoch.
 func (tr *tenantReplica) positionUnlessFenced(epoch bulkhead.Epoch) (Position, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()

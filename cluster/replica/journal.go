@@ -227,8 +227,8 @@ func (j *journal) startPoint() Point {
 	return Point{j.segments[0].First - 1, j.segments[0].Chain}
 }
 
-// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the start of the replica if
-// that is later.
+// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the
+// start of the replica if that is later.
 func (j *journal) lastBoundaryAtOrBefore(seq uint64) (Point, error) {
 	seq = min(seq, j.head.Seq)
 	if base := j.startPoint(); seq <= base.Seq {

@@ -32,9 +32,9 @@ func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
 	for _, s := range j.segments {
 		total += s.Size
 	}
-	if maxEpoch := j.prealloc.maxBytes; maxEpoch > 0 && total > maxEpoch {
+	if maxBytes := j.prealloc.maxBytes; maxBytes > 0 && total > maxBytes {
 		return fmt.Errorf("%w: %w: the journal would have %d bytes, at most %d are allowed", errSegmentNotPreallocated,
-			ErrLowSpace, total, maxEpoch)
+			ErrLowSpace, total, maxBytes)
 	}
 	s, err := j.prealloc.take(h.Size)
 	if err != nil {

@@ -131,7 +131,8 @@ func (s *sim) recoverTruncatedRecords(w *simWorker) {
 	}
 }
 
-// listTruncatedRecordFiles returns the names of the files in dir that hold records truncated from the end of a replica.
+// listTruncatedRecordFiles returns the names of the files in dir that hold records truncated from the end of
+// a replica.
 func listTruncatedRecordFiles(dir Dir) ([]string, error) {
 	names, err := dir.List()
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.TruncatedExt) }), err

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxSavedTruncatedRecords is how many of a replica's last records are saved before it is truncated, if it is unknown
-	// where its history diverged.
+	// maxSavedTruncatedRecords is how many of a replica's last records are saved before it is truncated, if
+	// it is unknown where its history diverged.
 	maxSavedTruncatedRecords = 1 << 16
 	// truncatedRecordsAccountingTimeout is how long a truncation waits for the worker to account for the usage in the
 	// records that the truncation will remove. The wait is bounded because the worker may need the waiting
@@ -104,9 +104,9 @@ func copyRecordRange(f File, from, to Point, fetch func(Point) (chunk, error)) (
 	return from, nil
 }
 
-// waitTruncatedRecordsAccounted waits, at most for truncatedRecordsAccountingTimeout, until the worker has accounted for the
-// truncated records in the file name, which it signals by removing the file from dir. After a timeout, the
-// file is the only evidence of its records.
+// waitTruncatedRecordsAccounted waits, at most for truncatedRecordsAccountingTimeout, until the worker has
+// accounted for the truncated records in the file name, which it signals by removing the file from dir.
+// After a timeout, the file is the only evidence of its records.
 func waitTruncatedRecordsAccounted(ctx context.Context, dir Dir, name string) error {
 	for end := time.Now().Add(truncatedRecordsAccountingTimeout); time.Now().Before(end); sleep(ctx, truncatedRecordsAccountingTimeout/50) {
 		f, err := dir.Open(name, false)

@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// TestRestoreRejectsInconsistentAuditLogsErasuresKeysAndGrants checks that Restore validates audit logs, erasures, keys and
-// grants even if every checksum of the snapshot is correct.
+// TestRestoreRejectsInconsistentAuditLogsErasuresKeysAndGrants checks that Restore validates audit logs,
+// erasures, keys and grants even if every checksum of the snapshot is correct.
 func TestRestoreRejectsInconsistentAuditLogsErasuresKeysAndGrants(t *testing.T) {
 	base := *newPopulatedFixture(t).state.View()
 	if err := New().Restore(bytes.NewReader(viewSnapshot(t, &base))); err != nil {

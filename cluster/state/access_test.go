@@ -165,8 +165,9 @@ func TestKeyLastUsedTimeTracksLatestRequest(t *testing.T) {
 	}
 }
 
-// TestSignedInUserUsageIsAttributedToServiceAccountOnlyIfItExists checks requests that were authenticated with a user's token
-// instead of an API key. They count under their project and service account only if those exist.
+// TestSignedInUserUsageIsAttributedToServiceAccountOnlyIfItExists checks requests that were authenticated
+// with a user's token instead of an API key. They count under their project and service account only if
+// those exist.
 func TestSignedInUserUsageIsAttributedToServiceAccountOnlyIfItExists(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	as := func(key, project, account string) receipt.Receipt {

@@ -18,8 +18,8 @@ func (fx *fixture) setAlert(id string, change func(*command.Alert)) *command.Set
 	return &command.SetAlerts{Alerts: []command.Alert{a}}
 }
 
-// TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment checks that setting an existing alert keeps its content and
-// only records further deliveries and the first acknowledgment.
+// TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment checks that setting an existing alert keeps
+// its content and only records further deliveries and the first acknowledgment.
 func TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))

@@ -267,8 +267,8 @@ func TestDataDestructionWaitsForRetentionPeriod(t *testing.T) {
 	fx.mustApply(advanceErasure(e, command.StepShred))
 }
 
-// TestErasingTenantCanGetEncryptionKeyUntilDataDestructionBegins checks that an erasing tenant can still get its first data key,
-// because a worker must start to write the export.
+// TestErasingTenantCanGetEncryptionKeyUntilDataDestructionBegins checks that an erasing tenant can still get
+// its first data key, because a worker must start to write the export.
 func TestErasingTenantCanGetEncryptionKeyUntilDataDestructionBegins(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))

@@ -276,8 +276,8 @@ func TestGoldenLogsReplayToSameState(t *testing.T) {
 	}
 }
 
-// TestCommandAcceptedByOlderBuildIsReplayedWithoutRevalidation checks that a command that an older build accepted is applied even
-// if this build would refuse to propose it.
+// TestCommandAcceptedByOlderBuildIsReplayedWithoutRevalidation checks that a command that an older build
+// accepted is applied even if this build would refuse to propose it.
 func TestCommandAcceptedByOlderBuildIsReplayedWithoutRevalidation(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))

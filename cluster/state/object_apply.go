@@ -174,8 +174,9 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 	return nil
 }
 
-// bumpDependentTenantRevs raises the revision (Rev) of every tenant whose configuration depends on the object. A changed
-// request for a GPU slice loses its allocation (binding), which was made for the previous spec.
+// bumpDependentTenantRevs raises the revision (Rev) of every tenant whose configuration depends on the
+// object. A changed request for a GPU slice loses its allocation (binding), which was made for the previous
+// spec.
 func (t *tx) bumpDependentTenantRevs(ref manifest.Ref) {
 	if ref.Kind == manifest.KindSliceClaim {
 		t.sliceBindings = t.sliceBindings.del(bindingKey(ref.Tenant, ref.Name))

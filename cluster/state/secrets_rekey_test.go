@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestReencryptionSkipsSecretsChangedSinceItWasPrepared checks that every kind of encrypted secret is replaced, unless it
-// has changed since the command was prepared.
+// TestReencryptionSkipsSecretsChangedSinceItWasPrepared checks that every kind of encrypted secret is
+// replaced, unless it has changed since the command was prepared.
 func TestReencryptionSkipsSecretsChangedSinceItWasPrepared(t *testing.T) {
 	fx := newFixture(t)
 	fx.assignTenants()

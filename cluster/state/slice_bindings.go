@@ -130,7 +130,8 @@ func checkSliceBinding(b *command.BindSlice) error {
 	return nil
 }
 
-// checkSliceBindings returns an error if the GPU slice allocations (bindings) contradict each other or the rest of the state.
+// checkSliceBindings returns an error if the GPU slice allocations (bindings) contradict each other or the
+// rest of the state.
 func (v *View) checkSliceBindings() error {
 	var err error
 	v.sliceOffers.scan("", func(node string, _ *Offer) bool {

@@ -95,8 +95,9 @@ func TestRestoreDropsTenantsOfUnrelatedCluster(t *testing.T) {
 	}
 }
 
-// TestRestoreKeepsNewTenantThatReusedErasedTenantsName covers a tenant that was erased after the backup and whose name was then
-// reused. The new tenant's log must be kept, and the old tenant's API keys must not return.
+// TestRestoreKeepsNewTenantThatReusedErasedTenantsName covers a tenant that was erased after the backup and
+// whose name was then reused. The new tenant's log must be kept, and the old tenant's API keys must not
+// return.
 func TestRestoreKeepsNewTenantThatReusedErasedTenantsName(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("x"))
@@ -116,8 +117,9 @@ func TestRestoreKeepsNewTenantThatReusedErasedTenantsName(t *testing.T) {
 	}
 }
 
-// TestUsageCommitsContinueAfterTenantJournalIsDiscarded abandons a tenant's log, once with ResetLog and once by restoring a
-// backup on new machines. In both cases a worker with an empty journal continues the committed ledger.
+// TestUsageCommitsContinueAfterTenantJournalIsDiscarded abandons a tenant's log, once with ResetLog and once
+// by restoring a backup on new machines. In both cases a worker with an empty journal continues the
+// committed ledger.
 func TestUsageCommitsContinueAfterTenantJournalIsDiscarded(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	fx.mustApply(appendAudit(audit.Platform))

@@ -15,8 +15,8 @@ const (
 	monthLayout = "2006-01"
 	saltSize    = 32 // size of an archive file's salt in bytes
 
-	// maxArchivedSummaryRows is the maximum number of summary rows that archiving a month or erasing a tenant leaves in the
-	// state, because a compromised worker can invent model names.
+	// maxArchivedSummaryRows is the maximum number of summary rows that archiving a month or erasing a
+	// tenant leaves in the state, because a compromised worker can invent model names.
 	maxArchivedSummaryRows = 256
 
 	// number of months whose shared costs are kept; longer than it takes to issue any statement

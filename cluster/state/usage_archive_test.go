@@ -132,8 +132,8 @@ func TestMonthOfUsageIsArchivedInSuccessiveFiles(t *testing.T) {
 	}
 }
 
-// TestNumberOfSummaryRowsForArchivedUsageIsBounded checks that model names invented by a compromised worker do not stay in the
-// state forever.
+// TestNumberOfSummaryRowsForArchivedUsageIsBounded checks that model names invented by a compromised worker
+// do not stay in the state forever.
 func TestNumberOfSummaryRowsForArchivedUsageIsBounded(t *testing.T) {
 	t.Parallel()
 	fx, w := newLedgerFixture(t)

@@ -188,9 +188,9 @@ func (t *tenant) addCurrency(name string) error {
 	return nil
 }
 
-// checkUsageRowAPIKey reports whether the API key that a usage row names exists. It returns an error if the key belongs to
-// another tenant, project, environment or account, so that a worker can neither charge others nor
-// invent names.
+// checkUsageRowAPIKey reports whether the API key that a usage row names exists. It returns an error if the
+// key belongs to another tenant, project, environment or account, so that a worker can neither charge others
+// nor invent names.
 //
 // A key can be unknown because it was created after a backup that has since been restored. The
 // caller attributes its usage to the tenant without a key, because a rejection would block the

@@ -14,8 +14,9 @@ func (v *View) ReceiptArchives(tenant bulkhead.TenantID) []command.ArchiveReceip
 	return values(v.receiptArchives, tenantPrefix(tenant))
 }
 
-// An archive file with fewer than smallArchiveThresholdReceipts receipts counts as usageRowsChargedPerSmallArchive usage rows against
-// its tenant's daily limit. Otherwise a compromised worker could fill the state with one file per receipt.
+// An archive file with fewer than smallArchiveThresholdReceipts receipts counts as
+// usageRowsChargedPerSmallArchive usage rows against its tenant's daily limit. Otherwise a compromised
+// worker could fill the state with one file per receipt.
 const (
 	smallArchiveThresholdReceipts   = 1 << 10
 	usageRowsChargedPerSmallArchive = 8

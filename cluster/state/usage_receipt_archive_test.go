@@ -45,8 +45,8 @@ func TestReceiptArchivesMustBeContiguousAndCommitted(t *testing.T) {
 	}
 }
 
-// TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited checks that a compromised worker cannot fill every node with archive
-// files of one receipt each, and that its tenant is reported.
+// TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited checks that a compromised worker cannot fill every
+// node with archive files of one receipt each, and that its tenant is reported.
 func TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited(t *testing.T) {
 	t.Parallel()
 	fx, w := newLedgerFixture(t)

@@ -130,7 +130,7 @@ func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) 
 	}
 }
 
-// sessionOrDial returns l's session if it is open. Otherwise it starts a dial if necessary and
+// sessionOrDial returns outbound's session if it is open. Otherwise it starts a dial if necessary and
 // returns a channel that is closed when the dial ends, or the last error during the backoff.
 func (m *Mux) sessionOrDial(outbound *outboundSession, node string) (*session, <-chan struct{}, error) {
 	outbound.mu.Lock()
