@@ -215,9 +215,9 @@ func (n *node) checkRejectionsAreAudited() {
 	n.mustRun("", "audit", "verify")
 }
 
-// fillAuditSegment writes audit records until the first file (segment) of the audit log is full and closed,
+// fillFirstAuditLogFile writes audit records until the first file (segment) of the audit log is full and closed,
 // and returns that file's path.
-func (n *node) fillAuditSegment() string {
+func (n *node) fillFirstAuditLogFile() string {
 	n.t.Helper()
 	var left atomic.Int64
 	left.Store(1100)
@@ -233,11 +233,11 @@ func (n *node) fillAuditSegment() string {
 		})
 	}
 	wg.Wait()
-	return n.closedAuditSegment()
+	return n.waitForClosedAuditLogFile()
 }
 
-// closedAuditSegment waits for the file that holds the first records of the tenant "fraud".
-func (n *node) closedAuditSegment() (file string) {
+// waitForClosedAuditLogFile waits for the file that holds the first records of the tenant "fraud".
+func (n *node) waitForClosedAuditLogFile() (file string) {
 	n.t.Helper()
 	eventually(n.t, "the first records are closed", func() error {
 		all, err := filepath.Glob(filepath.Join(n.DataDir, "audit", strings.Repeat("[0-9a-f]", 64)))
@@ -276,7 +276,7 @@ func TestEditedAuditLogIsDetected(t *testing.T) {
 	n, upstream := startServer(t, ""), startUpstream(t)
 	fraud := n.createTenant("fraud", "{}", upstream)
 	n.createTenant("risk", "{}", nil)
-	file := n.fillAuditSegment()
+	file := n.fillFirstAuditLogFile()
 	n.stop()
 	pristine, err := os.ReadFile(file)
 	requireNoError(t, err)
@@ -315,9 +315,9 @@ func TestEditedAuditLogIsRepairedFromPeers(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("fraud", "{}", upstream)
-	c.nodes[0].fillAuditSegment()
+	c.nodes[0].fillFirstAuditLogFile()
 	victim := c.nodes[1]
-	file := victim.closedAuditSegment()
+	file := victim.waitForClosedAuditLogFile()
 	victim.mustRun("", "audit", "verify")
 	victim.stop()
 	pristine, err := os.ReadFile(file)

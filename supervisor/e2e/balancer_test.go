@@ -104,7 +104,7 @@ func TestClientAddressIsPreservedBehindLoadBalancers(t *testing.T) {
 				t.Errorf("the log does not have the client's address: %s", log)
 			}
 
-			via := clientAt(t, fmt.Sprint("http://127.0.0.1:", port))
+			via := newClientOnlyNode(t, fmt.Sprint("http://127.0.0.1:", port))
 			s := via.openStream(blue.Key, chatBody("[[up gate=events]]", streamField(true)))
 			if _, ok := s.nextEvent(); !ok {
 				t.Error("the first event was buffered")
@@ -169,7 +169,7 @@ func TestRollingRestartBehindLoadBalancerFailsNoRequest(t *testing.T) {
   retries 0
   bind 127.0.0.1:%d
 %s`, port, backend), port)
-	via := clientAt(t, fmt.Sprint("http://127.0.0.1:", port))
+	via := newClientOnlyNode(t, fmt.Sprint("http://127.0.0.1:", port))
 
 	stop := make(chan struct{})
 	var clients sync.WaitGroup

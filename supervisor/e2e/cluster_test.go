@@ -85,7 +85,7 @@ func TestTenantFailsOverWhenItsNodeDies(t *testing.T) {
 	}
 	victim.start()
 	c.waitUntilHealthy()
-	c.checkServedOnce("bank", tr)
+	c.checkRequestsLoggedAndBilledOnce("bank", tr)
 }
 
 // waitForServed waits until at least count requests have been served.
@@ -94,9 +94,9 @@ func (tr *traffic) waitForServed(t testing.TB, count int) {
 	testbed.Eventually(t, fmt.Sprintf("%d served requests", count), func() bool { return tr.servedCount() >= count })
 }
 
-// checkServedOnce checks that every request that tr saw succeed is in the tenant's log exactly
+// checkRequestsLoggedAndBilledOnce checks that every request that tr saw succeed is in the tenant's log exactly
 // once, and that the usage report counts as many requests as the log.
-func (c *cluster) checkServedOnce(tenant string, tr *traffic) {
+func (c *cluster) checkRequestsLoggedAndBilledOnce(tenant string, tr *traffic) {
 	c.t.Helper()
 	n := c.runningNode()
 	var lines []testbed.LogRecord
@@ -175,7 +175,7 @@ func TestLimitIsExactAcrossNodesAndFailover(t *testing.T) {
 
 // A node is paused for longer than its lease, its time-limited right to serve tenants. When it resumes, it
 // must neither call a provider nor write a record for the tenant that another node has taken over.
-func TestResumedNodeIsFenced(t *testing.T) {
+func TestPausedNodeStopsServingTenantThatAnotherNodeTookOver(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
@@ -195,14 +195,14 @@ func TestResumedNodeIsFenced(t *testing.T) {
 	}
 	c.waitUntilHealthy()
 	victim.chat(200, key.Key, chatBody("x"))
-	c.checkServedOnce("bank", tr)
+	c.checkRequestsLoggedAndBilledOnce("bank", tr)
 }
 
 // The other nodes die. Until its lease expires, the tenant's node keeps calling the provider, but cannot
 // replicate its records of those calls. It then dies too, and the others restart and take over. When it
 // returns, each of those calls is billed exactly once, even though the tenant is idle and has no running
 // worker.
-func TestUnreplicatedCallsAreBilledWhenTheirNodeReturns(t *testing.T) {
+func TestProviderCallsKnownOnlyToDeadNodeAreBilledWhenItReturns(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
@@ -263,7 +263,7 @@ func TestReplacementNodeRestoresFaultTolerance(t *testing.T) {
 
 	c.workerNode("bank").kill()
 	eventually(t, "the tenant is served", func() error { return c.runningNode().tryChat(key) })
-	c.checkServedOnce("bank", tr)
+	c.checkRequestsLoggedAndBilledOnce("bank", tr)
 }
 
 // journalSegmentCount returns the number of journal segment files on the node.
@@ -307,7 +307,7 @@ func TestDevClusterSurvivesLossOfANode(t *testing.T) {
 		t.Fatalf("BULKHEAD_URLS %q, BULKHEAD_URL %q", urls, n.URL)
 	}
 	ask := func(url string) error {
-		resp, err := clientAt(t, url).Send(t.Context(), n.DevEnv["ACME_PROD_KEY"], "chat/completions", echoBody("x"))
+		resp, err := newClientOnlyNode(t, url).Send(t.Context(), n.DevEnv["ACME_PROD_KEY"], "chat/completions", echoBody("x"))
 		if err != nil || resp.Status != 200 {
 			return unexpectedResult(resp, err)
 		}

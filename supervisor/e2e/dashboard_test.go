@@ -20,9 +20,9 @@ import (
 
 const monitoringDir = "../../configs/monitoring/"
 
-// conditionalMetrics maps the metrics that a healthy test node does not export to the source file
+// metricsAbsentOnHealthyNode maps the metrics that a healthy test node does not export to the source file
 // that defines each.
-var conditionalMetrics = map[string]string{
+var metricsAbsentOnHealthyNode = map[string]string{
 	"usage_cardinality_limit_reached": "../internal/node/daemon/metrics.go",      // needs a hostile worker
 	"tls_not_after_seconds":           "../internal/node/daemon/certificate.go",  // needs a certificate
 	"alert_delivery_failing_seconds":  "../internal/billing/alerting/monitor.go", // needs an undelivered alert
@@ -52,7 +52,7 @@ func checkQueryNames(t testing.TB, scrape, query string) error {
 	bare := regexp.MustCompile(`by \(.*?\)|\{.*?\}|\[.*?\]|\w+\(`).ReplaceAllString(query, " ")
 	for _, metric := range firstSubmatches(`(\w+_\w+)`, bare) {
 		name := strings.TrimPrefix(metric, "bulkhead_")
-		if source := conditionalMetrics[name]; source != "" && strings.Contains(fileText(t, source), name) {
+		if source := metricsAbsentOnHealthyNode[name]; source != "" && strings.Contains(fileText(t, source), name) {
 			continue
 		}
 		series := firstSubmatches(`\n`+metric+`([{ ].*)`, scrape)
@@ -72,7 +72,7 @@ func checkQueryNames(t testing.TB, scrape, query string) error {
 // Prometheus is installed, promtool must accept the metrics and every panel must have data.
 func TestDashboardAndAlertsUseExportedMetrics(t *testing.T) {
 	t.Parallel()
-	unreachableIssuer := accessConfig("http://127.0.0.1:1", rulesByEmail)
+	unreachableIssuer := accessConfig("http://127.0.0.1:1", roleRulesByEmail)
 	n := startCluster(t, 1, startCollector(t).nodeConfig(1)+"\n"+unreachableIssuer).runningNode()
 	key := n.createTenant("bank", "{}", startUpstream(t))
 	n.apply(`kind: PriceBook

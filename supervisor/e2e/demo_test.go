@@ -19,7 +19,7 @@ import (
 
 // The events that `dev --demo` narrates really happen, and `top` shows them in a pipe and on a
 // terminal.
-func TestDemoEventsAppearInTop(t *testing.T) {
+func TestTopCommandShowsTheEventsOfDemoMode(t *testing.T) {
 	longParallelTest(t)
 	if now := time.Now().UTC(); now.Add(5*testbed.Timeout).Day() != now.Day() {
 		t.Skip("the demo's budget and the counters of top reset at midnight UTC, which is too close")
@@ -53,9 +53,9 @@ func TestDemoEventsAppearInTop(t *testing.T) {
 	}
 	shows(`^TENANT[^\x1b]*\ninitech +[\d.]+ +▁█ +\d+ +0 +[1-9]\d* +0\.0(19\d|200) USD +(99|100)% \[=+ ?\] cost per day\n[^\x1b]*$`, piped)
 
-	shows(`(?s)dev +leader +alive.*\x1b\[31minitech`, func() string { return n.topScreen(100, 24, "NO_COLOR=") })
-	shows(`initech.*cost per day`, func() string { return n.topScreen(80, 24, "NO_COLOR=1") })
-	small := strings.ReplaceAll(n.topScreen(40, 8, "NO_COLOR=1"), "\x1b[K\r", "")
+	shows(`(?s)dev +leader +alive.*\x1b\[31minitech`, func() string { return n.captureTopCommandScreen(100, 24, "NO_COLOR=") })
+	shows(`initech.*cost per day`, func() string { return n.captureTopCommandScreen(80, 24, "NO_COLOR=1") })
+	small := strings.ReplaceAll(n.captureTopCommandScreen(40, 8, "NO_COLOR=1"), "\x1b[K\r", "")
 	if strings.Contains(small, "\x1b") || strings.Count(small, "\n") != 7 || !strings.HasSuffix(small, "and 2 more") {
 		t.Errorf("want 8 lines without color: %q", small)
 	}
@@ -66,9 +66,9 @@ func TestDemoEventsAppearInTop(t *testing.T) {
 	}
 }
 
-// topScreen returns the first screen of `bulkhead top` on a terminal of the given size. It also
+// captureTopCommandScreen returns the first screen of `bulkhead top` on a terminal of the given size. It also
 // checks that an interrupt ends the command with status 0 and restores the terminal.
-func (n *node) topScreen(width, height uint16, env string) string {
+func (n *node) captureTopCommandScreen(width, height uint16, env string) string {
 	n.t.Helper()
 	screen, terminal := openTerminal(n.t, width, height)
 	cmd := exec.CommandContext(n.t.Context(), programPath("bulkhead"), "top", "--addr", n.AdminURL)

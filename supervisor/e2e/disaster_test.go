@@ -71,7 +71,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	old.waitForServed(t, 20)
 	old.stop()
 	c.nodes[1].chat(200, sleeper.Key, chatBody("x"))
-	c.checkServedOnce("bank", old)
+	c.checkRequestsLoggedAndBilledOnce("bank", old)
 	file := filepath.Join(c.nodes[1].Dir, "state.bhsnap")
 	c.nodes[1].mustRun("", "cluster", "snapshot", "save", file)
 
@@ -93,7 +93,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	lateTraffic.stop()
 	c.nodes[1].chat(200, sleeper.Key, chatBody("x"))
 	c.nodes[1].waitForUsage("shop", 2)
-	c.checkServedOnce("bank", tr.mergedWith(old, lateTraffic))
+	c.checkRequestsLoggedAndBilledOnce("bank", tr.mergedWith(old, lateTraffic))
 	before := c.nodes[0].requestLog("bank")
 	row := c.nodes[0].waitForUsage("bank", int64(len(before)))
 
@@ -115,7 +115,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	again := startTraffic(c.nodes, 1, key.Key, chatBody("[[up in=3 out=5]]"))
 	again.waitForServed(t, 20)
 	again.stop()
-	c.checkServedOnce("bank", again.mergedWith(old, tr, lateTraffic))
+	c.checkRequestsLoggedAndBilledOnce("bank", again.mergedWith(old, tr, lateTraffic))
 	now := map[string]bool{}
 	for _, l := range c.nodes[0].requestLog("bank") {
 		now[l.RequestID] = true
@@ -137,7 +137,7 @@ func TestClusterRecoversFromLostQuorum(t *testing.T) {
 	tr := startTraffic(c.nodes, 1, key.Key, chatBody("x"))
 	tr.waitForServed(t, 20)
 	tr.stop()
-	c.checkServedOnce("bank", tr)
+	c.checkRequestsLoggedAndBilledOnce("bank", tr)
 	left := c.nodes[0]
 	lost := c.nodes[1:]
 	for _, n := range lost {
@@ -162,7 +162,7 @@ func TestClusterRecoversFromLostQuorum(t *testing.T) {
 		t.Error("the node did not log the abandoned replicas")
 	}
 	eventually(t, "the tenant is served", func() error { return left.tryChat(key) })
-	c.checkServedOnce("bank", tr)
+	c.checkRequestsLoggedAndBilledOnce("bank", tr)
 	if s, err := left.CLI().ClusterStatus(); err != nil || len(s.Nodes) != 1 {
 		t.Errorf("%+v, %v", s, err)
 	}
@@ -181,7 +181,7 @@ func TestClusterRecoversFromLostQuorum(t *testing.T) {
 	left.kill() // The only node that was present from the start.
 	c.nodes = c.nodes[1:]
 	eventually(t, "the tenant is served without the survivor", func() error { return c.nodes[0].tryChat(key) })
-	c.checkServedOnce("bank", more.mergedWith(tr))
+	c.checkRequestsLoggedAndBilledOnce("bank", more.mergedWith(tr))
 }
 
 // removeMember runs `cluster remove` for a node ID through n.

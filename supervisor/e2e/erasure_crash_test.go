@@ -19,7 +19,7 @@ import (
 
 // An erasure resumes after a kill at any step. It destroys nothing before the owner has the export
 // or during a legal hold, and it ends with a single certificate.
-func TestErasureResumesAfterCrashes(t *testing.T) {
+func TestTenantErasureResumesAfterCrashes(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=" + erasedCredential}
@@ -70,7 +70,7 @@ func TestErasureResumesAfterCrashes(t *testing.T) {
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 10: done", "--release")
 
 	// From here on, the node is killed at every step.
-	seen := n.crashAtEveryStep("fraud", id)
+	seen := n.crashAtEveryErasureStep("fraud", id)
 	t.Logf("killed at %v", seen)
 	if len(seen) < 2 {
 		t.Errorf("killed only at %v, so the test proves little", seen)
@@ -95,7 +95,7 @@ func TestErasureResumesAfterCrashes(t *testing.T) {
 
 // Erasing a tenant cannot finish while a node that stores a part of the tenant's encryption key (its key
 // share) is down, even across leader changes. It finishes when the node returns.
-func TestErasureWaitsForEveryNode(t *testing.T) {
+func TestTenantErasureDoesNotFinishWhileANodeIsDown(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("fraud", "{}", upstream)
@@ -152,9 +152,9 @@ func (n *node) waitForErasureStep(tenant, step string) (e erasureListEntry) {
 	return e
 }
 
-// crashAtEveryStep kills and restarts the node whenever it first observes a step of the erasure,
+// crashAtEveryErasureStep kills and restarts the node whenever it first observes a step of the erasure,
 // until that is done. It returns the observed steps; very short ones may be missed.
-func (n *node) crashAtEveryStep(tenant, id string) (seen []string) {
+func (n *node) crashAtEveryErasureStep(tenant, id string) (seen []string) {
 	n.t.Helper()
 	deadline := time.Now().Add(2 * testbed.Timeout)
 	for time.Now().Before(deadline) {

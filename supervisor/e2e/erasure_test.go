@@ -35,7 +35,7 @@ const (
 	erasedCredential = "sk-canary-erased-credential-41c7"
 	erasedPrompt     = "canary prompt of a team that leaves 9be2"
 	erasedUser       = "canary.person.77d0@fraud.example"
-	erasedFeature    = "canary-feature-c3a9"
+	erasedFeatureTag = "canary-feature-c3a9"
 )
 
 // Deleting a tenant revokes its keys on all nodes without affecting another tenant. Its bill and
@@ -50,7 +50,7 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	fraud, risk := first.createTenant("fraud", "{}", nil), first.createTenant("risk", "{}", upstream)
 	first.addProvider("fraud", "up", upstream, ", credential: {env: UPSTREAM_KEY}")
 	for _, n := range c.nodes {
-		n.chat(200, fraud.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedUser, "X-Bulkhead-Feature", erasedFeature)
+		n.chat(200, fraud.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedUser, "X-Bulkhead-Feature", erasedFeatureTag)
 		n.chat(200, risk.Key, chatBody("x"))
 	}
 	bill := first.waitForUsage("fraud", 3)
@@ -59,7 +59,7 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	}
 	backup := filepath.Join(first.Dir, "before.bhsnap")
 	first.mustRun("", "cluster", "snapshot", "save", backup)
-	needles := c.erasureSearchValues(fraud.Key, backup)
+	needles := c.valuesThatErasureMustRemove(fraud.Key, backup)
 	c.backUpTenantFiles("fraud")
 	for _, name := range []string{"SHA-256 of the key (base64)", "key share", "wrapped data key (base64)"} {
 		if len(c.searchDataDirs(map[string][]byte{name: needles[name]})) == 0 {
@@ -194,9 +194,9 @@ func (n *node) latestErasure(tenant string) (found erasureListEntry, err error) 
 	return found, nil
 }
 
-// erasureSearchValues returns, by description, the byte strings that must be gone after the tenant
+// valuesThatErasureMustRemove returns, by description, the byte strings that must be gone after the tenant
 // "fraud" is erased. backup is the path of a snapshot that contains the tenant.
-func (c *cluster) erasureSearchValues(key, backup string) map[string][]byte {
+func (c *cluster) valuesThatErasureMustRemove(key, backup string) map[string][]byte {
 	t := c.t
 	t.Helper()
 	sum := sha256.Sum256([]byte(key))
@@ -205,7 +205,7 @@ func (c *cluster) erasureSearchValues(key, backup string) map[string][]byte {
 		"credential":                  []byte(erasedCredential),
 		"prompt":                      []byte(erasedPrompt),
 		"user":                        []byte(erasedUser),
-		"feature":                     []byte(erasedFeature),
+		"feature":                     []byte(erasedFeatureTag),
 		"SHA-256 of the key (raw)":    sum[:],
 		"SHA-256 of the key (hex)":    []byte(hex.EncodeToString(sum[:])),
 		"SHA-256 of the key (base64)": []byte(base64.StdEncoding.EncodeToString(sum[:])),

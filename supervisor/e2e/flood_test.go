@@ -82,7 +82,7 @@ func (n *node) throttleClusterPort(rate int) {
 // No node loses its lease, and no request of another tenant fails.
 //
 // The test is not parallel, because CPU starvation would hide the effect of the slow link.
-func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
+func TestUploadFloodOnSlowLinkDoesNotDisruptNodesOrOtherTenants(t *testing.T) {
 	skipIfShort(t)
 	c := newCluster(t, 3, "")
 	for _, n := range c.nodes {
@@ -110,7 +110,7 @@ func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 	for _, name := range []string{"blue", "green", "white"} {
 		key := first.createTenant(name, "{}", startUpstream(t))
 		first.chat(200, key.Key, chatBody("x"))
-		workers[name] = c.workerNode(name).onlyProcess(testbed.WorkerTitle + name)
+		workers[name] = c.workerNode(name).requireSingleProcess(testbed.WorkerTitle + name)
 		unaffected[name] = startTraffic([]*node{entryNode}, 1, key.Key, chatBody("x"))
 	}
 	flood := startTraffic([]*node{entryNode}, 128, red.Key, chatBody(strings.Repeat("x", 1<<20)))
@@ -120,7 +120,7 @@ func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 		if bad := tr.failures(); len(bad) > 0 {
 			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.servedIDs), bad[0])
 		}
-		if pid := c.workerNode(name).onlyProcess(testbed.WorkerTitle + name); pid != workers[name] {
+		if pid := c.workerNode(name).requireSingleProcess(testbed.WorkerTitle + name); pid != workers[name] {
 			t.Errorf("%s: its worker was restarted", name)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 // The platform's external check moderates a tenant's prompts, even though the tenant has a provider
 // of the same name. Logged requests can then be scored and searched by their text.
-func TestPromptsAreModeratedScoredAndSearchable(t *testing.T) {
+func TestPromptsAreModeratedAndLoggedRequestsCanBeScoredAndSearched(t *testing.T) {
 	t.Parallel()
 	const card = "4539148803436467"
 	moderator := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -26,7 +26,7 @@ func TestPromptsAreModeratedScoredAndSearchable(t *testing.T) {
 		fmt.Fprintf(w, `{"results":[{"flagged":%v}]}`, bytes.Contains(body, []byte("poison")))
 	}))
 	t.Cleanup(moderator.Close)
-	model := httptest.NewServer(&quotingProvider{})
+	model := httptest.NewServer(&promptEchoingProvider{})
 	t.Cleanup(model.Close)
 	n := startServer(t, "worker: {idle_timeout: 0s}")
 	key := n.createTenant("bank", "{}", &testbed.Upstream{URL: model.URL})

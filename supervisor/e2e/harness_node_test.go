@@ -116,8 +116,8 @@ func newNode(t testing.TB) *node {
 	return n
 }
 
-// clientAt returns a node that only sends inference requests to url, such as a load balancer.
-func clientAt(t testing.TB, url string) *node {
+// newClientOnlyNode returns a node that only sends inference requests to url, such as a load balancer.
+func newClientOnlyNode(t testing.TB, url string) *node {
 	return &node{Node: &testbed.Node{URL: url}, t: t}
 }
 
@@ -218,8 +218,8 @@ func (n *node) findProcesses(title string) []int {
 	return pids
 }
 
-// onlyProcess is like findProcesses, but fails the test unless there is exactly one match.
-func (n *node) onlyProcess(title string) int {
+// requireSingleProcess is like findProcesses, but fails the test unless there is exactly one match.
+func (n *node) requireSingleProcess(title string) int {
 	n.t.Helper()
 	pids := n.findProcesses(title)
 	if len(pids) != 1 {

@@ -23,7 +23,7 @@ var idps = idpDir(cmp.Or(os.Getenv("BULKHEAD_BIN"), filepath.Join("..", "..", "b
 func TestMain(m *testing.M) { os.Exit(runTests(m)) }
 
 func runTests(m *testing.M) int {
-	if host, ok := strings.CutPrefix(filepath.Base(os.Args[0]), restrictedPrefix); ok {
+	if host, ok := strings.CutPrefix(filepath.Base(os.Args[0]), restrictedBinaryNamePrefix); ok {
 		fmt.Fprintln(os.Stderr, execRestricted(host))
 		return 1
 	}

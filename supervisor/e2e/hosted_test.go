@@ -17,25 +17,25 @@ import (
 	"github.com/openai/openai-go/v3"
 )
 
-// startHostingNode starts a node that is configured to run self-hosted models with the fake model server.
-func startHostingNode(t *testing.T) *node {
+// startModelHostingNode starts a node that is configured to run self-hosted models with the fake model server.
+func startModelHostingNode(t *testing.T) *node {
 	t.Helper()
 	n := startServer(t, "engines: ["+programDir()+"]")
-	n.skipUnlessCanHost()
+	n.skipUnlessCanHostModels()
 	return n
 }
 
-// skipUnlessCanHost skips the test if the machine cannot sandbox model servers.
-func (n *node) skipUnlessCanHost() {
+// skipUnlessCanHostModels skips the test if the machine cannot sandbox model servers.
+func (n *node) skipUnlessCanHostModels() {
 	n.t.Helper()
 	if l := n.sandboxLayers()["userns"]; !l.On {
 		n.t.Skip("model servers need namespaces: ", l.Detail)
 	}
 }
 
-// createHostingTenant creates a tenant with the self-hosted model "notes", which responds with the text "the
+// createTenantWithHostedModel creates a tenant with the self-hosted model "notes", which responds with the text "the
 // notes of <tenant>". The parameters options and more are passed to applyHostedModel.
-func (n *node) createHostingTenant(tenant, options, more string) testbed.APIKey {
+func (n *node) createTenantWithHostedModel(tenant, options, more string) testbed.APIKey {
 	n.t.Helper()
 	key := n.createTenant(tenant, "{}", nil)
 	n.mustRun("", "weights", "add", "notes", n.createFile("notes.txt", "the notes of "+tenant), "--tenant", tenant, "--reason", "test")
@@ -79,9 +79,9 @@ func (n *node) modelState(tenant string) (state, reason string) {
 // another's model, and a server's crash fails only its own requests.
 func TestHostedModelsAreIsolatedPerTenant(t *testing.T) {
 	t.Parallel()
-	n := startHostingNode(t)
-	keys := map[string]testbed.APIKey{"bank": n.createHostingTenant("bank", "", ""),
-		"shop": n.createHostingTenant("shop", `"-load", "200ms",`, "")}
+	n := startModelHostingNode(t)
+	keys := map[string]testbed.APIKey{"bank": n.createTenantWithHostedModel("bank", "", ""),
+		"shop": n.createTenantWithHostedModel("shop", `"-load", "200ms",`, "")}
 	var asking sync.WaitGroup
 	for tenant, key := range keys {
 		asking.Go(func() {
@@ -134,7 +134,7 @@ spec: {claim: own, engine: llama.cpp, weights: notes}
 		t.Errorf("the request that crashes its server: %s", resp)
 	}
 	n.chat(200, keys["bank"].Key, chatBodyFor("notes", "again"))
-	killProcess(t, n.onlyProcess("bulkhead-worker init tenant=bank model=notes"))
+	killProcess(t, n.requireSingleProcess("bulkhead-worker init tenant=bank model=notes"))
 	n.chat(200, keys["bank"].Key, chatBodyFor("notes", "again"))
 	if resp := <-slow; resp.Status != 200 {
 		t.Errorf("the neighbor's request: %s", resp)
@@ -148,8 +148,8 @@ spec: {claim: own, engine: llama.cpp, weights: notes}
 // restart causes only a cold start, and a failed start reports its reason.
 func TestHostedModelSleepsRestartsAndReportsFailures(t *testing.T) {
 	longParallelTest(t)
-	n := startHostingNode(t)
-	key := n.createHostingTenant("bank", "", ", idle: {sleep_after: 1s}")
+	n := startModelHostingNode(t)
+	key := n.createTenantWithHostedModel("bank", "", ", idle: {sleep_after: 1s}")
 	n.chat(200, key.Key, chatBodyFor("notes", "x"))
 	eventually(t, "the server sleeps", func() error {
 		if state, _ := n.modelState("bank"); state != "asleep" {
@@ -211,8 +211,8 @@ spec: {targets: [{provider: notes, model: notes}, {provider: echo, model: echo}]
 func TestHostedModelFailsOverWithItsTenant(t *testing.T) {
 	longParallelTest(t)
 	c := startCluster(t, 3, "engines: ["+programDir()+"]")
-	c.nodes[0].skipUnlessCanHost()
-	key := c.nodes[0].createHostingTenant("bank", "", "")
+	c.nodes[0].skipUnlessCanHostModels()
+	key := c.nodes[0].createTenantWithHostedModel("bank", "", "")
 	for _, n := range c.nodes {
 		n.chat(200, key.Key, chatBodyFor("notes", "x"))
 		if state, _ := n.modelState("bank"); state != "ready" {
@@ -241,7 +241,7 @@ func TestLlamaServerRunsInsideTheSandbox(t *testing.T) {
 	prefix := filepath.Dir(filepath.Dir(server)) // The installation prefix also holds the libraries.
 	n.configure(fmt.Sprintf("engines: [%s]", prefix))
 	n.start()
-	n.skipUnlessCanHost()
+	n.skipUnlessCanHostModels()
 	key := n.createTenant("bank", "{}", nil)
 	toy := filepath.Join(n.Dir, "toy.gguf")
 	if out, err := exec.Command(programPath("toygguf"), toy).CombinedOutput(); err != nil {

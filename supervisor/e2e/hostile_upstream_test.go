@@ -16,7 +16,7 @@ import (
 
 // Implausible usage from a provider is never billed below zero or above the request's maximum.
 // Missing usage is estimated. A stream's usage is billed even if the client did not request it.
-func TestImplausibleUsageIsBounded(t *testing.T) {
+func TestImplausibleProviderTokenCountsAreBilledWithinBounds(t *testing.T) {
 	t.Parallel()
 	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)

@@ -35,7 +35,7 @@ func (pair *twoTenants) checkBlueUnaffected(pid int) {
 	pair.chat(200, pair.blue.Key, chatBody("meanwhile"))
 	pair.blueUpstream.Gate("slow").Release()
 	pair.blueStream.requireComplete()
-	if now := pair.onlyProcess(testbed.WorkerTitle + "blue"); now != pid {
+	if now := pair.requireSingleProcess(testbed.WorkerTitle + "blue"); now != pid {
 		pair.t.Errorf("blue's worker is process %d, was %d", now, pid)
 	}
 }
@@ -45,11 +45,11 @@ func (pair *twoTenants) checkBlueUnaffected(pid int) {
 func TestKilledWorkerAffectsOnlyItsTenant(t *testing.T) {
 	t.Parallel()
 	pair := setUpTwoTenants(t, startDevNode(t))
-	pid := pair.onlyProcess(testbed.WorkerTitle + "blue")
+	pid := pair.requireSingleProcess(testbed.WorkerTitle + "blue")
 
 	s := pair.openStream(pair.red.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.nextEvent()
-	killProcess(t, pair.onlyProcess(testbed.WorkerTitle+"red"))
+	killProcess(t, pair.requireSingleProcess(testbed.WorkerTitle+"red"))
 	for _, data := range s.readRemaining() {
 		if data == "[DONE]" {
 			t.Error("a broken stream contains [DONE]")
@@ -77,14 +77,14 @@ func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
 	n := startDevNode(t)
 	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
 	pair := setUpTwoTenants(t, n)
-	pid := pair.onlyProcess(testbed.WorkerTitle + "blue")
+	pid := pair.requireSingleProcess(testbed.WorkerTitle + "blue")
 	pair.addProvider("red", "up", pair.redUpstream, ", plugin: true")
 	pair.chat(200, pair.red.Key, chatBody("first"))
-	red := pair.onlyProcess(testbed.WorkerTitle + "red")
+	red := pair.requireSingleProcess(testbed.WorkerTitle + "red")
 
 	s := pair.openStream(pair.red.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.nextEvent()
-	killProcess(t, pair.onlyProcess("bulkhead-provider-openai tenant=red"))
+	killProcess(t, pair.requireSingleProcess("bulkhead-provider-openai tenant=red"))
 	pair.redUpstream.Gate("slow").Release()
 	for _, data := range s.readRemaining() {
 		if data == "[DONE]" {
@@ -92,7 +92,7 @@ func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
 		}
 	}
 	eventually(t, "red is served again", func() error { return pair.tryChat(pair.red) })
-	if now := pair.onlyProcess(testbed.WorkerTitle + "red"); now != red {
+	if now := pair.requireSingleProcess(testbed.WorkerTitle + "red"); now != red {
 		t.Errorf("red's worker is process %d, was %d: a plugin's death must not end it", now, red)
 	}
 	pair.checkBlueUnaffected(pid)
@@ -103,11 +103,11 @@ func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
 
 // A tenant whose journal has reached its quota gets 503, because its requests cannot be recorded.
 // Another tenant has its own quota and is unaffected.
-func TestFullJournalRejectsOnlyItsTenant(t *testing.T) {
+func TestTenantAtItsJournalDiskQuotaGets503WhileOthersAreServed(t *testing.T) {
 	longParallelTest(t)
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)
 	pair := setUpTwoTenants(t, n)
-	pid := pair.onlyProcess(testbed.WorkerTitle + "blue")
+	pid := pair.requireSingleProcess(testbed.WorkerTitle + "blue")
 
 	// While this request runs, the journal cannot delete its record or any later one to free space.
 	running := pair.openStream(pair.red.Key, chatBody("[[up gate=slow]]", `"stream":true`, `"max_tokens":100`))

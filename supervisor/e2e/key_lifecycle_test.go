@@ -54,7 +54,7 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	if r.ExitCode != 1 || r.Stdout != "" {
 		t.Errorf("a link was used twice: exit %d %s", r.ExitCode, r.Stdout)
 	}
-	first.checkLinkUsesAudited()
+	first.checkOneTimeLinkUsesAudited()
 
 	// A key's list of allowed source addresses is checked against the real client address.
 	near, far := first.issueKey(append(create, "--source", "127.0.0.0/8")...), first.issueKey(append(create, "--source", "192.0.2.0/24")...)
@@ -76,7 +76,7 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 		ask(200, n, next.Key)
 		ask(200, n, old.Key)
 	}
-	third.waitForRotationInUse(old.ID, next.ID)
+	third.waitForUseOfRotatedKey(old.ID, next.ID)
 
 	// The old key expires at the end of the overlap.
 	later := second.issueKey("key", "rotate", brief.ID, "--overlap", "2s")
@@ -142,8 +142,8 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	}
 }
 
-// checkLinkUsesAudited requires audit records of a successful and of a failed use of a one-time link.
-func (n *node) checkLinkUsesAudited() {
+// checkOneTimeLinkUsesAudited requires audit records of a successful and of a failed use of a one-time link.
+func (n *node) checkOneTimeLinkUsesAudited() {
 	n.t.Helper()
 	tenantRecords := n.auditLog("--tenant", "fraud", "--action", "unwrap-key")
 	allRecords := slices.Concat(tenantRecords, n.auditLog("--action", "unwrap-key"))
@@ -154,8 +154,8 @@ func (n *node) checkLinkUsesAudited() {
 	}
 }
 
-// waitForRotationInUse waits until `key rotations` shows that a rotated key is still being used.
-func (n *node) waitForRotationInUse(oldID, successorID string) {
+// waitForUseOfRotatedKey waits until `key rotations` shows that a rotated key is still being used.
+func (n *node) waitForUseOfRotatedKey(oldID, successorID string) {
 	n.t.Helper()
 	type rotation struct {
 		ID, Successor string

@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-// shareFile returns the path of the file in which the node stores the tenant's key share, a secret that is
+// keySharePath returns the path of the file in which the node stores the tenant's key share, a secret that is
 // needed to decrypt the tenant's data.
-func (n *node) shareFile(tenant string) string {
+func (n *node) keySharePath(tenant string) string {
 	n.t.Helper()
-	file, err := n.findShare(tenant)
+	file, err := n.findKeyShareFile(tenant)
 	requireNoError(n.t, err)
 	return file
 }
 
-func (n *node) findShare(tenant string) (string, error) {
+func (n *node) findKeyShareFile(tenant string) (string, error) {
 	found, err := filepath.Glob(filepath.Join(n.DataDir, "shares", tenant+".*.share"))
 	if err == nil && len(found) != 1 {
 		err = fmt.Errorf("%s has the shares %v of %s", n.ID, found, tenant)
@@ -26,13 +26,13 @@ func (n *node) findShare(tenant string) (string, error) {
 	return strings.Join(found, ""), err
 }
 
-// waitForShare waits until, on all given nodes, the file with the tenant's key share (a secret that is needed
+// waitForKeyShareContent waits until, on all given nodes, the file with the tenant's key share (a secret that is needed
 // to decrypt its data) contains exactly the bytes in good.
-func waitForShare(t testing.TB, tenant string, good []byte, nodes ...*node) {
+func waitForKeyShareContent(t testing.TB, tenant string, good []byte, nodes ...*node) {
 	t.Helper()
 	eventually(t, "the key share is intact on every node", func() error {
 		for _, n := range nodes {
-			file, err := n.findShare(tenant)
+			file, err := n.findKeyShareFile(tenant)
 			if err != nil {
 				return err
 			}
@@ -50,25 +50,25 @@ func waitForShare(t testing.TB, tenant string, good []byte, nodes ...*node) {
 
 // Two of three nodes have a damaged copy of a tenant's key share, a secret that is needed to decrypt its data.
 // They repair their copies in the background, so the third node may then be lost.
-func TestDamagedKeySharesAreRepaired(t *testing.T) {
+func TestDamagedEncryptionKeySharesAreRestoredFromOtherNodes(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	eventually(t, "the tenant is served", func() error { return c.nodes[0].tryChat(key) })
 	owner := c.workerNode("bank")
-	good, err := os.ReadFile(owner.shareFile("bank"))
+	good, err := os.ReadFile(owner.keySharePath("bank"))
 	requireNoError(t, err)
 	others := c.otherNodes(owner)
-	waitForShare(t, "bank", good, others...)
+	waitForKeyShareContent(t, "bank", good, others...)
 	for _, n := range others {
 		n.stop()
 		bad := slices.Clone(good)
 		bad[40] ^= 3
-		requireNoError(t, os.WriteFile(n.shareFile("bank"), bad, 0o600))
+		requireNoError(t, os.WriteFile(n.keySharePath("bank"), bad, 0o600))
 		n.start()
 		c.waitUntilHealthy()
 	}
-	waitForShare(t, "bank", good, others...)
+	waitForKeyShareContent(t, "bank", good, others...)
 	c.waitUntilReplicated()
 	owner.kill()
 	eventually(t, "the tenant is served by the others", func() error { return others[0].tryChat(key) })
@@ -76,16 +76,16 @@ func TestDamagedKeySharesAreRepaired(t *testing.T) {
 
 // Nodes are replaced one by one, but the new nodes cannot store a tenant's key share, a secret that is needed
 // to decrypt its data. The cluster reports that, and refuses to remove the last node that has the share.
-func TestLastNodeWithKeyShareCannotBeRemoved(t *testing.T) {
+func TestLastNodeHoldingTenantEncryptionKeyShareCannotBeRemoved(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	eventually(t, "the tenant is served", func() error { return c.nodes[0].tryChat(key) })
 	last := c.nodes[0]
-	file := last.shareFile("bank")
+	file := last.keySharePath("bank")
 	good, err := os.ReadFile(file)
 	requireNoError(t, err)
-	waitForShare(t, "bank", good, c.nodes...)
+	waitForKeyShareContent(t, "bank", good, c.nodes...)
 	var blocked []string
 	for i, old := range c.nodes[1:] {
 		old.kill()
@@ -119,7 +119,7 @@ func TestLastNodeWithKeyShareCannotBeRemoved(t *testing.T) {
 	for _, dir := range blocked {
 		requireNoError(t, os.Remove(dir))
 	}
-	waitForShare(t, "bank", good, c.nodes[1:]...)
+	waitForKeyShareContent(t, "bank", good, c.nodes[1:]...)
 	c.waitUntilHealthy()
 	c.waitUntilReplicated()
 	last.kill()

@@ -65,7 +65,7 @@ type launchFinding struct{ Team, Env, Check, Result, Why string }
 
 // The go-live check, `doctor --launch`, passes for two correctly configured teams and leaves nothing behind
 // except its requests. The test then breaks one thing at a time, and the check must name it.
-func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
+func TestGoLiveCheckReportsEachMisconfiguration(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL}

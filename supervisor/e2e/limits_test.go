@@ -112,7 +112,7 @@ const upstreamPrice = `    - {provider: up, model: upstream-model, per: 1000, in
 `
 
 // Exactly as many parallel requests pass as the limit allows, although a fifth of them is aborted.
-func TestRequestLimitIsExact(t *testing.T) {
+func TestParallelRequestsAreAdmittedExactlyUpToRequestLimit(t *testing.T) {
 	t.Parallel()
 	requests := 1000
 	if testing.Short() {
@@ -151,7 +151,7 @@ func TestRequestLimitIsExact(t *testing.T) {
 
 // A token limit that fits 40 requests serves exactly 40, both with an adapter that counts tokens
 // exactly and with one that has to estimate them.
-func TestTokenLimitIsExact(t *testing.T) {
+func TestParallelRequestsAreAdmittedExactlyUpToTokenLimit(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
 	n.apply(echoRoute)
@@ -249,7 +249,7 @@ metadata: {name: echo}
 spec: {targets: [{provider: echo, model: echo}]}
 `
 
-func TestBudgetIsExact(t *testing.T) {
+func TestParallelRequestsAreAdmittedExactlyUpToBudget(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
 	n.apply("%s---\n%s", echoRoute, echoPriceBook)

@@ -67,17 +67,17 @@ var sensitiveValueGenerators = []func(r *rand.Rand) string{
 	func(r *rand.Rand) string { return fmt.Sprintf("ghp_%018x%018x", r.Uint64(), r.Uint64()) },
 }
 
-// valueSet indexes strings by their prefix, so that a single pass over a text finds all of them.
-type valueSet map[string][]string
+// sensitiveValueIndex indexes strings by their prefix, so that a single pass over a text finds all of them.
+type sensitiveValueIndex map[string][]string
 
 const valuePrefixLen = 9 // minimum length of a value in bytes
 
-func (p valueSet) add(value string) {
+func (p sensitiveValueIndex) add(value string) {
 	p[value[:valuePrefixLen]] = append(p[value[:valuePrefixLen]], value)
 }
 
 // findIn returns the values that occur in text.
-func (p valueSet) findIn(text []byte) map[string]bool {
+func (p sensitiveValueIndex) findIn(text []byte) map[string]bool {
 	found, first := map[string]bool{}, [256]bool{}
 	for prefix := range p {
 		first[prefix[0]] = true
@@ -95,15 +95,15 @@ func (p valueSet) findIn(text []byte) map[string]bool {
 	return found
 }
 
-// quotingProvider responds with the text between « and » in the request. It splits streams into
+// promptEchoingProvider responds with the text between « and » in the request. It splits streams into
 // events whose size varies between requests.
-type quotingProvider struct {
+type promptEchoingProvider struct {
 	mu        sync.Mutex
 	received  []byte // URL, headers and body of every request
 	eventSize int    // bytes per event for the latest request
 }
 
-func (p *quotingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *promptEchoingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	p.mu.Lock()
 	p.received = append(fmt.Appendf(p.received, "%s %v\n", r.URL, r.Header), body...)
@@ -145,9 +145,9 @@ func (p *quotingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// plantedBodies holds the request templates, for each endpoint, into which the test inserts sensitive values.
+// sensitiveRequestTemplates holds the request templates, for each endpoint, into which the test inserts sensitive values.
 // They have the placeholders TEXT and STREAM.
-var plantedBodies = []struct{ endpoint, body string }{
+var sensitiveRequestTemplates = []struct{ endpoint, body string }{
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"TEXT"}]}`},
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"x"},{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{\"a\":\"TEXT\"}"}}]},{"role":"tool","tool_call_id":"c","content":"TEXT"}]}`},
 	{"messages", `{"model":"model","stream":STREAM,"max_tokens":9,"system":"TEXT","messages":[{"role":"user","content":[{"type":"text","text":"TEXT"}]}]}`},
@@ -159,14 +159,14 @@ var plantedBodies = []struct{ endpoint, body string }{
 	{"audio/speech", `{"model":"model","input":"TEXT","voice":"alloy"}`},
 }
 
-var plantedValues = flag.Int("planted", 10_000, "number of sensitive values that the masking test sends for each tenant")
+var sensitiveValueCount = flag.Int("planted", 10_000, "number of sensitive values that the masking test sends for each tenant")
 
 // Random values for every detector are sent through every endpoint, with responses split at all
 // positions. With masking, they return to the client but reach neither the provider nor any log,
 // metric, export or file. As a control, the same search finds the values of a tenant without masking.
-func TestMaskedValuesNeverLeaveTheWorker(t *testing.T) {
+func TestMaskedPersonalDataReachesNoProviderLogOrFile(t *testing.T) {
 	t.Parallel()
-	values, each := *plantedValues, 40
+	values, each := *sensitiveValueCount, 40
 	if testing.Short() {
 		values, each = 180, 10
 	}
@@ -174,9 +174,9 @@ func TestMaskedValuesNeverLeaveTheWorker(t *testing.T) {
 	n := startServer(t, "worker: {idle_timeout: 0s}\n"+traces.nodeConfig(1)) // The node logs at debug level.
 	r := rand.New(rand.NewPCG(16, 1))
 	logged := map[string]string{"bank": "masked", "open": "full"}
-	sent, providers := map[string]valueSet{}, map[string]*quotingProvider{}
+	sent, providers := map[string]sensitiveValueIndex{}, map[string]*promptEchoingProvider{}
 	for tenant, content := range logged {
-		p := &quotingProvider{}
+		p := &promptEchoingProvider{}
 		upstream := httptest.NewServer(p)
 		t.Cleanup(upstream.Close)
 		key := n.createTenant(tenant, "{}", &testbed.Upstream{URL: upstream.URL})
@@ -186,10 +186,10 @@ func TestMaskedValuesNeverLeaveTheWorker(t *testing.T) {
 			n.apply("kind: Policy\nmetadata: {name: pii, tenant: bank}\n" +
 				"spec: {masking: {detectors: [card, iban, email, phone, ip, iin, national_id, passport, secret]}}\n")
 		}
-		sent[tenant], providers[tenant] = valueSet{}, p
+		sent[tenant], providers[tenant] = sensitiveValueIndex{}, p
 		for i := 0; i*each < values; i++ {
 			var text []string
-			mine := valueSet{}
+			mine := sensitiveValueIndex{}
 			for range each {
 				value := sensitiveValueGenerators[len(text)%len(sensitiveValueGenerators)](r)
 				sent[tenant].add(value)
@@ -199,8 +199,8 @@ func TestMaskedValuesNeverLeaveTheWorker(t *testing.T) {
 				}
 				text = append(text, value)
 			}
-			c := plantedBodies[i%len(plantedBodies)]
-			stream := i/len(plantedBodies)%2 == 0
+			c := sensitiveRequestTemplates[i%len(sensitiveRequestTemplates)]
+			stream := i/len(sensitiveRequestTemplates)%2 == 0
 			body := strings.NewReplacer("TEXT", "«"+strings.Join(text, "; ")+"»", "STREAM", fmt.Sprint(stream)).Replace(c.body)
 			resp := n.post(key.Key, c.endpoint, body, "X-Bulkhead-User", text[0])
 			if resp.Status != 200 {

@@ -15,7 +15,7 @@ func TestWorkerGetsConfiguredOpenFileLimit(t *testing.T) {
 	key := n.createTenant("acme", "{}", startUpstream(t))
 	n.chat(200, key.Key, chatBody("x"))
 
-	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.onlyProcess(testbed.WorkerTitle+"acme")))
+	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.requireSingleProcess(testbed.WorkerTitle+"acme")))
 	if err != nil {
 		t.Skipf("cannot read the worker's limits: %v", err)
 	}

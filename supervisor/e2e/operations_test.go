@@ -32,7 +32,7 @@ func (n *node) adminGet(path, token string) testbed.Response {
 
 // The health and metrics endpoints need no token, and client input cannot increase the number of
 // metric series.
-func TestMetricsArePublicAndBounded(t *testing.T) {
+func TestMetricsNeedNoTokenAndClientsCannotAddSeries(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)
 	for path, want := range map[string]string{"/healthz": "ok\n", "/readyz": "ready\n"} {
@@ -77,7 +77,7 @@ func TestMetricsArePublicAndBounded(t *testing.T) {
 	if a, b := len(series.FindAllString(before, -1)), len(series.FindAllString(n.adminGet("/metrics", "").Body, -1)); a != b {
 		t.Errorf("%d series became %d", a, b)
 	}
-	killProcess(t, n.onlyProcess(testbed.WorkerTitle+"acme"))
+	killProcess(t, n.requireSingleProcess(testbed.WorkerTitle+"acme"))
 	testbed.Eventually(t, "the crash to be counted", func() bool {
 		return strings.Contains(n.adminGet("/metrics", "").Body, `bulkhead_worker_crashes_total{tenant="acme"} 1`)
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-func TestEveryOutcomeIsLoggedAndCounted(t *testing.T) {
+func TestServedRejectedAndFailedRequestsAreLoggedAndCounted(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)
@@ -58,7 +58,7 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 		limit.RequestID():    {Outcome: "refused_limit", Status: 429, Code: "daily_requests_exceeded"},
 		canceled.requestID(): {Outcome: "cancelled", Status: 499, Attempts: 1, Model: "model", Provider: "up"},
 	} {
-		if got := n.waitForLogRecord("bank", id); got.Tenant != "bank" || !recordMatches(got, want) {
+		if got := n.waitForLogRecord("bank", id); got.Tenant != "bank" || !logRecordMatches(got, want) {
 			t.Errorf("log record is %+v, want %+v", got, want)
 		}
 	}
@@ -83,9 +83,9 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000, 
 	}
 }
 
-// recordMatches compares the outcome of two log records. It also compares the error code if want has
+// logRecordMatches compares the outcome of two log records. It also compares the error code if want has
 // one, the charge if want was served, and the caller if want has a feature tag.
-func recordMatches(got, want testbed.LogRecord) bool {
+func logRecordMatches(got, want testbed.LogRecord) bool {
 	if got.Outcome != want.Outcome || got.Status != want.Status || got.Attempts != want.Attempts {
 		return false
 	}

@@ -17,7 +17,7 @@ import (
 
 // An adapter behaves the same as a plugin process and linked into the worker. Each tenant has its
 // own plugin process, which has no secret in its environment and exits with its worker.
-func TestPluginBehavesLikeLinkedAdapter(t *testing.T) {
+func TestProviderAdapterBehavesTheSameAsPluginAndBuiltIn(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-plugin-must-not-see"}
@@ -41,7 +41,7 @@ func TestPluginBehavesLikeLinkedAdapter(t *testing.T) {
 	if strip(a) != strip(b) {
 		t.Errorf("errors: %s and %s", a, b)
 	}
-	pid := n.onlyProcess("bulkhead-provider-openai tenant=bank")
+	pid := n.requireSingleProcess("bulkhead-provider-openai tenant=bank")
 	t.Run("environment", func(t *testing.T) {
 		environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 		if errors.Is(err, fs.ErrPermission) && !testbed.HasCapability(unix.CAP_SYS_PTRACE) {
@@ -56,9 +56,9 @@ func TestPluginBehavesLikeLinkedAdapter(t *testing.T) {
 	other := n.createTenant("other", "{}", nil)
 	n.addProvider("other", "plugged", upstream, ", plugin: true")
 	n.chat(200, other.Key, chatBodyFor("plugged", "x"))
-	n.onlyProcess("bulkhead-provider-openai tenant=other")
+	n.requireSingleProcess("bulkhead-provider-openai tenant=other")
 
-	killProcess(t, n.onlyProcess(testbed.WorkerTitle+"bank"))
+	killProcess(t, n.requireSingleProcess(testbed.WorkerTitle+"bank"))
 	testbed.Eventually(t, "the plugin to exit with its worker", func() bool { return !pathExists(fmt.Sprintf("/proc/%d", pid)) })
 	n.chat(200, key.Key, chatBodyFor("plugged", "again"))
 }
@@ -118,7 +118,7 @@ spec: {targets: [{provider: broken, model: m}]}
 `, upstream.URL)
 	s := n.openStream(key.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.nextEvent()
-	worker := n.onlyProcess(testbed.WorkerTitle + "bank")
+	worker := n.requireSingleProcess(testbed.WorkerTitle + "bank")
 	for range 20 {
 		if resp := n.post(key.Key, "chat/completions", chatBodyFor("broken", "x")); resp.Status != 502 && resp.Status != 503 {
 			t.Fatalf("got %s", resp)
@@ -126,7 +126,7 @@ spec: {targets: [{provider: broken, model: m}]}
 		n.chat(200, key.Key, chatBody("x"))
 		n.chat(200, n.DevEnv["GLOBEX_PROD_KEY"], echoBody("x"))
 	}
-	if now := n.onlyProcess(testbed.WorkerTitle + "bank"); now != worker {
+	if now := n.requireSingleProcess(testbed.WorkerTitle + "bank"); now != worker {
 		t.Errorf("the worker is process %d, was %d", now, worker)
 	}
 	upstream.Gate("slow").Release()

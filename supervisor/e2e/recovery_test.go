@@ -121,7 +121,7 @@ func TestClusterKeyRotatesUnderLoad(t *testing.T) {
 	c.otherNodes(owner)[0].mustRun("", "cluster", "drain", c.otherNodes(owner)[0].ID, "--wait")
 	c.otherNodes(owner)[0].mustRun("", "cluster", "drain", c.otherNodes(owner)[1].ID, "--wait")
 	eventually(t, "the tenant is served with only the new key", func() error { return owner.tryChat(key) })
-	c.checkServedOnce("bank", tr)
+	c.checkRequestsLoggedAndBilledOnce("bank", tr)
 }
 
 // A removed node finds out by itself and exits with status 4, which tells systemd not to restart it.
@@ -139,7 +139,7 @@ func TestRemovedNodeExitsPermanently(t *testing.T) {
 
 // Two tenants' journals are damaged beyond repair, which `tenant list` reports. After `tenant renew`, one
 // tenant continues with an empty journal and keeps its billed usage. The other tenant is deleted.
-func TestTenantWithDamagedJournalCanBeRenewedOrErased(t *testing.T) {
+func TestTenantWithCorruptJournalCanStartAnEmptyOneOrBeDeleted(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	keys := map[string]testbed.APIKey{}

@@ -47,9 +47,9 @@ var hostRestrictions = map[string]func() error{
 	},
 }
 
-// restrictedPrefix, followed by a key of hostRestrictions, names a symlink to the test binary. Under
+// restrictedBinaryNamePrefix, followed by a key of hostRestrictions, names a symlink to the test binary. Under
 // that name, TestMain calls execRestricted instead of running tests.
-const restrictedPrefix = "bulkhead-under-"
+const restrictedBinaryNamePrefix = "bulkhead-under-"
 
 // execRestricted applies the named restriction and replaces the process with bulkhead. It returns
 // only on error.
@@ -104,10 +104,10 @@ func installSeccompFilter(rules ...[]bpf.Instruction) error {
 
 // On a host that forbids some sandbox layers, `doctor` reports exactly those as off, and a node works
 // anyway.
-func TestNodeWorksOnRestrictedHosts(t *testing.T) {
+func TestNodeWorksOnHostsThatForbidSomeSandboxFeatures(t *testing.T) {
 	longParallelTest(t)
-	here := activeLayers(t, programPath("bulkhead"))
-	for _, layer := range supportedLayers() {
+	here := activeSandboxLayers(t, programPath("bulkhead"))
+	for _, layer := range supportedSandboxLayers() {
 		if !slices.Contains(here, layer) {
 			t.Errorf("layer %s is off, although this host supports it", layer)
 		}
@@ -122,9 +122,9 @@ func TestNodeWorksOnRestrictedHosts(t *testing.T) {
 	} {
 		t.Run(c.host, func(t *testing.T) {
 			t.Parallel()
-			program := linkTestBinary(t, restrictedPrefix+c.host)
+			program := linkTestBinary(t, restrictedBinaryNamePrefix+c.host)
 			want := slices.DeleteFunc(slices.Clone(here), c.costs)
-			if got := activeLayers(t, program); !slices.Equal(got, want) {
+			if got := activeSandboxLayers(t, program); !slices.Equal(got, want) {
 				t.Errorf("active layers are %v, want %v", got, want)
 			}
 			n := newNode(t)
@@ -136,9 +136,9 @@ func TestNodeWorksOnRestrictedHosts(t *testing.T) {
 	}
 }
 
-// supportedLayers returns the sandbox layers that this process's privileges allow, independently of
+// supportedSandboxLayers returns the sandbox layers that this process's privileges allow, independently of
 // `doctor`.
-func supportedLayers() []string {
+func supportedSandboxLayers() []string {
 	layers := []string{"capabilities", "no_new_privs", "seccomp"}
 	if testbed.CanSwitchUser(spawn.BaseUID) {
 		layers = append(layers, "uid")
@@ -179,8 +179,8 @@ func linkTestBinary(t *testing.T, name string) string {
 	return path
 }
 
-// activeLayers returns the sandbox layers that `doctor` reports as on when it runs as program.
-func activeLayers(t *testing.T, program string) []string {
+// activeSandboxLayers returns the sandbox layers that `doctor` reports as on when it runs as program.
+func activeSandboxLayers(t *testing.T, program string) []string {
 	t.Helper()
 	var output strings.Builder
 	doctor := exec.Command(program, "doctor", "-o", "json")

@@ -36,7 +36,7 @@ func TestSandboxLayersAreVisibleInProc(t *testing.T) {
 	n, _ := sharedDevNode(t)
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	n.chat(200, n.DevEnv["GLOBEX_PROD_KEY"], echoBody("x"))
-	workers := []int{n.onlyProcess(testbed.WorkerTitle + "acme"), n.onlyProcess(testbed.WorkerTitle + "globex")}
+	workers := []int{n.requireSingleProcess(testbed.WorkerTitle + "acme"), n.requireSingleProcess(testbed.WorkerTitle + "globex")}
 	layers := n.sandboxLayers()
 	if len(layers) < 13 {
 		t.Fatalf("doctor knows %d layers", len(layers))
@@ -87,7 +87,7 @@ func readProcStatus(t *testing.T, pid int) map[string]string {
 
 // In strict isolation mode, a node starts only if the host supports every layer. Otherwise it names
 // the missing ones.
-func TestStrictIsolationRequiresEveryLayer(t *testing.T) {
+func TestStrictIsolationModeStartsOnlyWithEverySandboxFeature(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "")
 	n.stop()

@@ -27,9 +27,9 @@ func TestCLIScenarios(t *testing.T) {
 		WorkdirRoot: t.TempDir(), // By default, scripts that -run skips prevent the directory's removal.
 		Setup:       setUpScript,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": scriptExits, "ready": scriptReady, "mode": scriptMode,
+			"exits": scriptRequireExitStatus, "ready": scriptWaitForNodeReady, "mode": scriptCheckFileMode,
 			"request": scriptRequest, "requestuntil": scriptRequestUntil, "waitusage": scriptWaitUsage,
-			"setline": scriptSetLine, "lines": scriptLines, "match": scriptMatch, "pgrep": scriptPgrep, "stop": scriptStop,
+			"setline": scriptSetVarFromMatch, "lines": scriptCheckLineCount, "match": scriptWaitForFileMatch, "pgrep": scriptPgrep, "stop": scriptStop,
 		},
 	})
 }
@@ -48,9 +48,9 @@ func setUpScript(e *testscript.Env) error {
 	return nil
 }
 
-// scriptExits implements `exits STATUS PROGRAM ARGS...`, which runs a program and requires the
+// scriptRequireExitStatus implements `exits STATUS PROGRAM ARGS...`, which runs a program and requires the
 // exit status. STATUS may list alternatives, as in 0|1.
-func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
+func scriptRequireExitStatus(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits STATUS PROGRAM ARGS...")
 	}
@@ -67,9 +67,9 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptReady implements `ready DATA`, which waits until the node with that data directory is
+// scriptWaitForNodeReady implements `ready DATA`, which waits until the node with that data directory is
 // ready and exports the variables of its dev.env.
-func scriptReady(ts *testscript.TestScript, neg bool, args []string) {
+func scriptWaitForNodeReady(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: ready DATA")
 	}
@@ -94,8 +94,8 @@ type scriptTB struct{ *testscript.TestScript }
 
 func (scriptTB) Helper() {}
 
-// scriptMode implements `mode MODE FILE`, which checks a file's octal permissions.
-func scriptMode(ts *testscript.TestScript, neg bool, args []string) {
+// scriptCheckFileMode implements `mode MODE FILE`, which checks a file's octal permissions.
+func scriptCheckFileMode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: mode MODE FILE")
 	}
@@ -163,9 +163,9 @@ func scriptWaitUsage(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// scriptSetLine implements `setline NAME PATTERN FILE`, which sets a variable to the first
+// scriptSetVarFromMatch implements `setline NAME PATTERN FILE`, which sets a variable to the first
 // submatch of the pattern in the file.
-func scriptSetLine(ts *testscript.TestScript, neg bool, args []string) {
+func scriptSetVarFromMatch(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: setline NAME PATTERN FILE")
 	}
@@ -176,8 +176,8 @@ func scriptSetLine(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], m[1])
 }
 
-// scriptLines implements `lines COUNT FILE`, which checks the number of lines in a file.
-func scriptLines(ts *testscript.TestScript, neg bool, args []string) {
+// scriptCheckLineCount implements `lines COUNT FILE`, which checks the number of lines in a file.
+func scriptCheckLineCount(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: lines COUNT FILE")
 	}
@@ -186,9 +186,9 @@ func scriptLines(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptMatch implements `match PATTERN FILE`, which waits until the file matches the pattern.
+// scriptWaitForFileMatch implements `match PATTERN FILE`, which waits until the file matches the pattern.
 // `! match` requires that the file does not match now.
-func scriptMatch(ts *testscript.TestScript, neg bool, args []string) {
+func scriptWaitForFileMatch(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 2 {
 		ts.Fatalf("usage: match PATTERN FILE")
 	}

@@ -63,7 +63,7 @@ func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 	n.sendRaw("POST /v1/chat/completions?key=" + key.Key + " HTTP/1.1\r\nHost: h\r\nX-A: b\nAuthorization: Bearer " + key.Key + "\r\n\r\n" + prompt)
 	s := n.openStream(key.Key, chatBody(prompt+"[[up gate=slow]]", `"stream":true`))
 	s.nextEvent()
-	killProcess(t, n.onlyProcess(testbed.WorkerTitle+"bank"))
+	killProcess(t, n.requireSingleProcess(testbed.WorkerTitle+"bank"))
 	s.readRemaining()
 	n.chat(200, key.Key, chatBody(prompt))
 	if len(upstream.Calls()) < 10 {
@@ -162,7 +162,7 @@ func TestDataFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 		}
 		return nil
 	}))
-	worker := n.onlyProcess(testbed.WorkerTitle + "acme")
+	worker := n.requireSingleProcess(testbed.WorkerTitle + "acme")
 	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", worker))
 	if err != nil {
 		t.Skipf("the worker's limits cannot be read here: %v", err) // Only root can inspect a non-dumpable process.

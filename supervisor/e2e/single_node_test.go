@@ -36,11 +36,11 @@ func TestUsageKeepsTheNameOfADeletedProvider(t *testing.T) {
 	}
 	t.Run("one node", func(t *testing.T) {
 		t.Parallel()
-		check(t, startServer(t, slowReceiptsConfig))
+		check(t, startServer(t, delayedUsageFlushConfig))
 	})
 	t.Run("three nodes", func(t *testing.T) {
 		longParallelTest(t)
-		check(t, startCluster(t, 3, slowReceiptsConfig).runningNode())
+		check(t, startCluster(t, 3, delayedUsageFlushConfig).runningNode())
 	})
 }
 
@@ -85,13 +85,13 @@ func countListeningPorts(t *testing.T, pid int) (count int) {
 	return count
 }
 
-func TestSingleNodeKeepsItsWorkersAfterAStall(t *testing.T) {
+func TestSingleNodeKeepsItsWorkerProcessesAfterBeingPaused(t *testing.T) {
 	longParallelTest(t)
 	n := startServer(t, "")
 	key := n.createTenant("bank", "{}", startUpstream(t))
 	n.chat(200, key.Key, chatBody("before"))
 	n.waitForUsage("bank", 1)
-	worker := n.onlyProcess(testbed.WorkerTitle + "bank")
+	worker := n.requireSingleProcess(testbed.WorkerTitle + "bank")
 
 	n.signalAll(syscall.SIGSTOP)
 	// The processes stay stopped for longer than a node's lease lasts.
@@ -99,7 +99,7 @@ func TestSingleNodeKeepsItsWorkersAfterAStall(t *testing.T) {
 	n.signalAll(syscall.SIGCONT)
 
 	n.chat(200, key.Key, chatBody("after"))
-	if now := n.onlyProcess(testbed.WorkerTitle + "bank"); now != worker {
+	if now := n.requireSingleProcess(testbed.WorkerTitle + "bank"); now != worker {
 		t.Errorf("the worker was replaced: process %d, was %d", now, worker)
 	}
 }

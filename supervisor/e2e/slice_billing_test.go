@@ -18,7 +18,7 @@ type sliceUsageRow struct {
 
 // A reserved share of a GPU or CPU (a slice) is billed by time even if no model runs on it, and does not count
 // as a request. Killing the node neither loses nor duplicates the time measured so far.
-func TestClaimedSliceIsBilledByTime(t *testing.T) {
+func TestReservedComputeSliceIsBilledByTimeEvenIfUnused(t *testing.T) {
 	longParallelTest(t)
 	n := startDevNode(t)
 	began := time.Now()
@@ -74,10 +74,10 @@ func (n *node) sliceUsage(tenant, groupBy string) []sliceUsageRow {
 }
 
 // A project pays for the time that a hosted model spends on its requests, and the tenant for the rest.
-func TestSliceTimeIsAttributedToProjects(t *testing.T) {
+func TestHostedModelComputeTimeIsBilledToTheCallingProject(t *testing.T) {
 	longParallelTest(t)
-	n := startHostingNode(t)
-	key := n.createHostingTenant("bank", "", ", idle: {release_after: 1s}") // Releasing the slice bills its time.
+	n := startModelHostingNode(t)
+	key := n.createTenantWithHostedModel("bank", "", ", idle: {release_after: 1s}") // Releasing the slice bills its time.
 	n.chat(200, key.Key, chatBodyFor("notes", "slow"))
 	eventually(t, "the project pays for a part of the time", func() error {
 		rows := n.sliceUsage("bank", "project,model,profile")

@@ -8,7 +8,7 @@ import (
 
 // A tenant's reserved share of a GPU or CPU (its slice) is on the node that runs the tenant. When the tenant
 // moves, it gets a slice on the new node, and the time on each node is billed exactly once.
-func TestSliceClaimMovesWithItsTenant(t *testing.T) {
+func TestComputeReservationFollowsItsTenantToAnotherNode(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
@@ -18,7 +18,7 @@ func TestSliceClaimMovesWithItsTenant(t *testing.T) {
 	var held time.Duration // lower bound of the billable time
 	for range 2 {
 		origin := c.workerNode("bank").ID
-		c.waitForSliceOn(origin)
+		c.waitForComputeSliceOnNode(origin)
 		since := time.Now()
 		time.Sleep(time.Second) // Accumulate billable time.
 		held += time.Since(since)
@@ -26,7 +26,7 @@ func TestSliceClaimMovesWithItsTenant(t *testing.T) {
 		c.nodes[0].chat(200, key.Key, chatBody("y"))
 		c.runningNode().mustRun("", "cluster", "drain", origin, "--off")
 	}
-	c.waitForSliceOn(c.workerNode("bank").ID)
+	c.waitForComputeSliceOnNode(c.workerNode("bank").ID)
 	c.runningNode().mustRun("", "delete", "sliceclaim", "scoring", "--tenant", "bank")
 	longest := time.Since(began).Milliseconds()
 	eventually(t, "the time on all nodes is on the bill", func() error {
@@ -44,9 +44,9 @@ func TestSliceClaimMovesWithItsTenant(t *testing.T) {
 	})
 }
 
-// waitForSliceOn waits until the cluster's only slice, a reserved share of a GPU or CPU, is ready on the given
+// waitForComputeSliceOnNode waits until the cluster's only slice, a reserved share of a GPU or CPU, is ready on the given
 // node.
-func (c *cluster) waitForSliceOn(node string) {
+func (c *cluster) waitForComputeSliceOnNode(node string) {
 	c.t.Helper()
 	eventually(c.t, "the slice is ready on "+node, func() error {
 		list := decode[struct {

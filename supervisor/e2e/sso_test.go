@@ -29,15 +29,15 @@ func accessConfig(issuer, rules string) string {
 `, issuer, adminClientID, inferenceClientID, rules)
 }
 
-// rulesByEmail assigns roles for an issuer without groups.
-const rulesByEmail = `        - {claim: email, value: admin@bank.example, role: platform-admin}
+// roleRulesByEmail assigns roles for an issuer without groups.
+const roleRulesByEmail = `        - {claim: email, value: admin@bank.example, role: platform-admin}
         - {claim: email, value: revision@bank.example, role: auditor}
         - {claim: email, value: olga@fraud.example, role: tenant-owner, tenant: fraud}
         - {claim: email, value: dan@fraud.example, role: user, tenant: fraud}
         - {claim: email, value: ruth@risk.example, role: tenant-owner, tenant: risk}`
 
-// rulesByGroup assigns roles by the groups claim.
-const rulesByGroup = `        - {group: platform, role: platform-admin}
+// roleRulesByGroup assigns roles by the groups claim.
+const roleRulesByGroup = `        - {group: platform, role: platform-admin}
         - {group: fraud-leads, role: tenant-owner, tenant: fraud}`
 
 // Users sign in with Dex and have exactly the permissions of their roles. Each read of a tenant's
@@ -47,7 +47,7 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	dex := idps.startDex(t, dexOptions{emails: []string{
 		"admin@bank.example", "revision@bank.example", "olga@fraud.example", "dan@fraud.example", "ruth@risk.example", "nobody@bank.example",
 	}})
-	n, upstream := startServer(t, accessConfig(dex.issuer, rulesByEmail)), startUpstream(t)
+	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
 	fraud, risk := n.createTenant("fraud", "{}", upstream), n.createTenant("risk", "{}", upstream)
 	served := n.chat(200, fraud.Key, minimalChatBody)
 	n.chat(200, risk.Key, minimalChatBody)
@@ -124,7 +124,7 @@ func TestForgedUserTokensAreRejected(t *testing.T) {
 	users := []string{"dan@fraud.example", "ruth@risk.example"}
 	dex := idps.startDex(t, dexOptions{emails: users})
 	brief := idps.startDex(t, dexOptions{emails: users, tokenLifetime: "1s"})
-	n, upstream := startServer(t, accessConfig(dex.issuer, rulesByEmail)+"  token: all\n"), startUpstream(t)
+	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)+"  token: all\n"), startUpstream(t)
 	n.createTenant("fraud", "{}", upstream)
 	admin, data := dex.issueToken(adminClientID, users[0]), dex.issueToken(inferenceClientID, users[0])
 
@@ -182,7 +182,7 @@ func TestForgedUserTokensAreRejected(t *testing.T) {
 func TestExpiredTokenIsRejectedAfterClockSkewAllowance(t *testing.T) {
 	longParallelTest(t)
 	dex := idps.startDex(t, dexOptions{emails: []string{"dan@fraud.example"}, tokenLifetime: "12s"})
-	n, upstream := startServer(t, accessConfig(dex.issuer, rulesByEmail)), startUpstream(t)
+	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
 	n.chat(200, n.createTenant("fraud", "{}", upstream).Key, minimalChatBody) // Start the worker before the token's time begins to run.
 	token := dex.issueToken(inferenceClientID, "dan@fraud.example")
 	n.chat(200, token, minimalChatBody)
@@ -197,10 +197,10 @@ func TestExpiredTokenIsRejectedAfterClockSkewAllowance(t *testing.T) {
 
 // New signing keys are picked up without a restart. While the issuer is down, tokens with a cached
 // key keep working and all others get 503, never 401 or 200. API keys are unaffected.
-func TestIssuerKeyRotationAndOutageAreHandled(t *testing.T) {
+func TestSignInSurvivesIssuerKeyRotationAndUsesCachedKeysInOutage(t *testing.T) {
 	longParallelTest(t)
 	dex := idps.startDex(t, dexOptions{emails: []string{"dan@fraud.example", "olga@fraud.example"}, signingKeyLifetime: "4s"})
-	n, upstream := startServer(t, accessConfig(dex.issuer, rulesByEmail)), startUpstream(t)
+	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
 	key := n.createTenant("fraud", "{}", upstream)
 	first := dex.issueToken(inferenceClientID, "dan@fraud.example")
 	n.chat(200, first, minimalChatBody)
@@ -251,7 +251,7 @@ func TestSAMLGroupsMapToRoles(t *testing.T) {
 		{Email: "olga@fraud.example", Groups: []string{"fraud-leads", "canteen"}},
 		{Email: "guest@bank.example", Groups: []string{"canteen"}},
 	}})
-	n := startServer(t, accessConfig(dex.issuer, rulesByGroup))
+	n := startServer(t, accessConfig(dex.issuer, roleRulesByGroup))
 	n.createTenant("fraud", "{}", nil)
 	olga, guest := n.newCLIUser("olga@fraud.example"), n.newCLIUser("guest@bank.example")
 	olga.signIn()
@@ -269,7 +269,7 @@ func TestSAMLGroupsMapToRoles(t *testing.T) {
 
 // Unlike Dex, the npm package oidc-provider signs with ES256, has a tenant claim, and rotates refresh
 // tokens.
-func TestSignInWorksWithNodeOIDCProvider(t *testing.T) {
+func TestSignInWorksWithNodeJSOIDCProvider(t *testing.T) {
 	longParallelTest(t)
 	op := startOIDCProvider(t, []idpUser{
 		{Email: "olga@fraud.example", Groups: []string{"leads"}, Tenant: "fraud"},

@@ -62,7 +62,7 @@ func TestIdleStreamSendsKeepAliveComments(t *testing.T) {
 
 // Applying a tenant's manifest repeatedly during a burst of requests does not reset the counters of its
 // limits.
-func TestApplyUnderLoadKeepsLimitCounters(t *testing.T) {
+func TestReapplyingTenantConfigUnderLoadKeepsLimitCounters(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
 	key := n.createTenant("bank", "{daily: {requests: 100}}", upstream)

@@ -25,7 +25,7 @@ import (
 
 // With a certificate, both ports require TLS, and the inference port also offers HTTP/2. The CLI
 // trusts the certificate through --ca-file.
-func TestBothPortsServeTLS(t *testing.T) {
+func TestInferenceAndAdminPortsServeTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	pool := writeSelfSignedCert(t, dir)

@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	clientSpan = "00f067aa0ba902b7"
-	serverSpan = "POST /v1/chat/completions"
-	modelSpan  = "chat upstream-model"
+	clientSpanID   = "00f067aa0ba902b7"
+	serverSpanName = "POST /v1/chat/completions"
+	modelSpanName  = "chat upstream-model"
 )
 
 func traceparent(trace int, flags string) string {
-	return fmt.Sprintf("00-%032x-%s-%s", trace, clientSpan, flags)
+	return fmt.Sprintf("00-%032x-%s-%s", trace, clientSpanID, flags)
 }
 
 // workerSpanNames returns the spans that the worker emits for every admitted request, plus more.
@@ -76,10 +76,10 @@ spec: {environments: {prod: {log_content: masked}}}`)
 	unknown := n.chat(404, key.Key, chatBodyFor("confidential", "x"))
 	stranger := n.chat(401, "confidential", chatBody("x"))
 
-	spans := c.waitForTrace(t, served, workerSpanNames(serverSpan, modelSpan, "first token")...)
-	server := spans[serverSpan]
+	spans := c.waitForTrace(t, served, workerSpanNames(serverSpanName, modelSpanName, "first token")...)
+	server := spans[serverSpanName]
 	worker := spans["worker"]
-	model := spans[modelSpan]
+	model := spans[modelSpanName]
 	server.checkAttributes(t, semconv.HTTPRequestMethodPost, semconv.HTTPRoute("/v1/chat/completions"), semconv.HTTPResponseStatusCode(200),
 		semconv.ServiceName("bulkhead"), semconv.ServiceInstanceID("node-1"), otel.String("bulkhead.request.id", served.RequestID()))
 	model.checkAttributes(t, semconv.GenAIOperationNameChat, semconv.GenAIProviderNameOpenAI, semconv.GenAIRequestModel("upstream-model"),
@@ -89,7 +89,7 @@ spec: {environments: {prod: {log_content: masked}}}`)
 		model.Kind != tracepb.Span_SPAN_KIND_CLIENT {
 		t.Errorf("%v\n%v", server, model)
 	}
-	if server.parentID != clientSpan || worker.parentID != server.id || model.parentID != worker.id || spans["first token"].parentID != model.id {
+	if server.parentID != clientSpanID || worker.parentID != server.id || model.parentID != worker.id || spans["first token"].parentID != model.id {
 		t.Errorf("the spans have the wrong parents: %v", spans)
 	}
 	times := []uint64{
@@ -105,15 +105,15 @@ spec: {environments: {prod: {log_content: masked}}}`)
 		t.Errorf("an external provider received %v, a self-hosted one %v", external, own)
 	}
 
-	first := c.waitForTrace(t, spare, workerSpanNames(serverSpan, "chat first", "journal", modelSpan)...)["chat first"]
+	first := c.waitForTrace(t, spare, workerSpanNames(serverSpanName, "chat first", "journal", modelSpanName)...)["chat first"]
 	first.checkAttributes(t, semconv.ErrorTypeKey.String("upstream_unreachable"))
-	s := c.waitForTrace(t, cut, workerSpanNames(modelSpan)...)["worker"]
-	if s.parentID != clientSpan || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
+	s := c.waitForTrace(t, cut, workerSpanNames(modelSpanName)...)["worker"]
+	if s.parentID != clientSpanID || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
 		t.Errorf("span of a broken stream: %v", s)
 	}
-	c.waitForTrace(t, unknown, serverSpan, "worker", "prepare")["worker"].checkAttributes(t, semconv.ErrorTypeKey.String("model_not_found"))
+	c.waitForTrace(t, unknown, serverSpanName, "worker", "prepare")["worker"].checkAttributes(t, semconv.ErrorTypeKey.String("model_not_found"))
 	c.waitForTrace(t, stranger, "HTTP")["HTTP"].checkAttributes(t, semconv.HTTPResponseStatusCode(401))
-	c.waitForTrace(t, starred, workerSpanNames(serverSpan, "chat [CARD_1]")...)
+	c.waitForTrace(t, starred, workerSpanNames(serverSpanName, "chat [CARD_1]")...)
 
 	for _, m := range []interface {
 		Name() string
@@ -144,10 +144,10 @@ func TestForwardedRequestFormsOneTrace(t *testing.T) {
 	cl.runningNode().chat(200, key.Key, chatBody("starts the worker"))
 	owner := cl.workerNode("bank")
 	via := cl.otherNodes(owner)[0]
-	spans := c.waitForTrace(t, via.chat(200, key.Key, chatBody("x")), workerSpanNames(serverSpan, modelSpan)...)
-	spans[serverSpan].checkAttributes(t, semconv.ServiceInstanceID(via.ID))
+	spans := c.waitForTrace(t, via.chat(200, key.Key, chatBody("x")), workerSpanNames(serverSpanName, modelSpanName)...)
+	spans[serverSpanName].checkAttributes(t, semconv.ServiceInstanceID(via.ID))
 	spans["worker"].checkAttributes(t, semconv.ServiceInstanceID(owner.ID))
-	if spans["worker"].parentID != spans[serverSpan].id {
+	if spans["worker"].parentID != spans[serverSpanName].id {
 		t.Errorf("the spans have the wrong parents: %v", spans)
 	}
 }
@@ -185,7 +185,7 @@ func BenchmarkTelemetryCost(b *testing.B) {
 		}
 		load.Wait()
 		last := nodes["on"].chat(200, keys["on"], chatBody("x"), "Traceparent", traceparent(1, "01"))
-		c.waitForTrace(b, last, workerSpanNames(serverSpan, modelSpan)...)
+		c.waitForTrace(b, last, workerSpanNames(serverSpanName, modelSpanName)...)
 		for name, n := range nodes {
 			spent[name] += n.cpuNanos()
 		}

@@ -39,7 +39,7 @@ func buildNextRelease(t testing.TB) string {
 
 // Nodes are upgraded one by one under load, without a failed request. A downgrade is possible until
 // the last node is upgraded. Only then is the new feature enabled and the old build rejected.
-func TestRollingUpgradeRaisesFeatureLevelLast(t *testing.T) {
+func TestRollingUpgradeEnablesNewFeaturesOnlyAfterLastNode(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	next := buildNextRelease(t)

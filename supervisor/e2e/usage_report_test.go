@@ -7,12 +7,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// slowReceiptsConfig makes workers send their usage records so rarely that only an explicit flush gets them
+// delayedUsageFlushConfig makes workers send their usage records so rarely that only an explicit flush gets them
 // into a report.
-const slowReceiptsConfig = "worker: {receipt_interval: 60s}"
+const delayedUsageFlushConfig = "worker: {receipt_interval: 60s}"
 
-// requireUsageNow requests one usage report, which must already have the tenant's requests.
-func (n *node) requireUsageNow(tenant string, requests int64, more ...string) {
+// requireUsageWithoutWaiting requests one usage report, which must already have the tenant's requests.
+func (n *node) requireUsageWithoutWaiting(tenant string, requests int64, more ...string) {
 	n.t.Helper()
 	rows := n.usageReport("tenant", more...)
 	for _, r := range rows {
@@ -27,28 +27,28 @@ func (n *node) requireUsageNow(tenant string, requests int64, more ...string) {
 // hold back the records of other workers.
 func TestUsageReportIncludesLatestRequests(t *testing.T) {
 	t.Parallel()
-	n, upstream := startServer(t, slowReceiptsConfig), startUpstream(t)
+	n, upstream := startServer(t, delayedUsageFlushConfig), startUpstream(t)
 	key, other := n.createTenant("fresh", "{}", upstream), n.createTenant("frozen", "{}", upstream)
 	n.chat(200, key.Key, chatBody("served"))
-	n.requireUsageNow("fresh", 1)
+	n.requireUsageWithoutWaiting("fresh", 1)
 	n.chat(404, key.Key, chatBodyFor("none", "refused"))
-	n.requireUsageNow("fresh", 2, "--tenant", "fresh")
+	n.requireUsageWithoutWaiting("fresh", 2, "--tenant", "fresh")
 
 	n.chat(200, other.Key, chatBody("never sent"))
-	pid := n.onlyProcess(testbed.WorkerTitle + "frozen")
+	pid := n.requireSingleProcess(testbed.WorkerTitle + "frozen")
 	requireNoError(t, syscall.Kill(pid, syscall.SIGSTOP))
 	defer syscall.Kill(pid, syscall.SIGCONT)
 	n.chat(200, key.Key, chatBody("served"))
-	n.requireUsageNow("fresh", 3)
+	n.requireUsageWithoutWaiting("fresh", 3)
 }
 
 func TestUsageReportIncludesLatestRequestsOfOtherNodes(t *testing.T) {
 	longParallelTest(t)
-	c := startCluster(t, 3, slowReceiptsConfig)
+	c := startCluster(t, 3, delayedUsageFlushConfig)
 	key := c.runningNode().createTenant("fresh", "{}", startUpstream(t))
 	c.runningNode().chat(200, key.Key, chatBody("starts the worker"))
 	for i, n := range c.otherNodes(c.workerNode("fresh")) {
 		n.chat(200, key.Key, chatBody("served"))
-		n.requireUsageNow("fresh", int64(i+2), []string{"--tenant", "fresh"}[:2*i]...)
+		n.requireUsageWithoutWaiting("fresh", int64(i+2), []string{"--tenant", "fresh"}[:2*i]...)
 	}
 }

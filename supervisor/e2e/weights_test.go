@@ -29,7 +29,7 @@ func writeModelFile(t testing.TB, data int) (dir, digest string, content []byte)
 }
 
 // A tenant's weights reach every node, including one that was down, and are deleted with the tenant.
-func TestWeightsAreReplicatedAndErased(t *testing.T) {
+func TestModelWeightsReachEveryNodeAndAreDeletedWithTenant(t *testing.T) {
 	longParallelTest(t)
 	c := startCluster(t, 3, "")
 	first, late := c.nodes[0], c.nodes[2]

@@ -38,7 +38,7 @@ func TestQueuedRequestsSurviveWorkerKills(t *testing.T) {
 		})
 	}
 	for i := range kills {
-		pid := n.onlyProcess(testbed.WorkerTitle + "bank")
+		pid := n.requireSingleProcess(testbed.WorkerTitle + "bank")
 		send(fmt.Sprint(i, " before"), "")
 		// Each round kills the worker a little later in the request.
 		time.Sleep(time.Duration(i) * 100 * time.Microsecond)

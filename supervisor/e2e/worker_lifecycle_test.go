@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-func TestHibernationPreservesCountersAndLog(t *testing.T) {
+func TestStoppingIdleWorkerPreservesLimitCountersAndRequestLog(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "worker: {idle_timeout: 200ms}")
 	upstream := startUpstream(t)
@@ -44,7 +44,7 @@ func TestKillingSupervisorEndsAllItsProcesses(t *testing.T) {
 	n.chat(200, key.Key, chatBody("acknowledged"))
 	s := n.openStream(key.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.nextEvent()
-	n.onlyProcess("bulkhead-provider-openai tenant=bank")
+	n.requireSingleProcess("bulkhead-provider-openai tenant=bank")
 	before := cgroupsOf(testbed.ProcessTree(n.Process.Pid)[1:])
 
 	n.kill()

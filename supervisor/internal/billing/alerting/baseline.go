@@ -15,12 +15,12 @@ const historyDays = 8 * 7
 const recentDays = 4 * 7
 
 const (
-	// maxSteadyDeviation is the largest day-to-day variation of cost (Baseline.LogDeviation) at which spending
+	// maxSteadySpendingDeviation is the largest day-to-day variation of cost (Baseline.LogDeviation) at which spending
 	// counts as steady. The alert rule "unusual" applies only to tenants and service accounts with steady
 	// spending.
-	maxSteadyDeviation = 0.3
-	// unusualSigmas is the number of standard deviations above the median at which a cost is unusual.
-	unusualSigmas = 4
+	maxSteadySpendingDeviation = 0.3
+	// unusualCostStdDevs is the number of standard deviations above the median at which a cost is unusual.
+	unusualCostStdDevs = 4
 	// madToSigma converts a median absolute deviation to the standard deviation of a normal distribution.
 	madToSigma = 1.4826
 )
@@ -55,9 +55,9 @@ func (u *DailyUsage) add(r *ledger.Row, hour int) {
 	}
 }
 
-// isSignificant reports whether n is at least minRequests and at least 1/oneIn of the day's requests.
-func (u *DailyUsage) isSignificant(n, oneIn int64) bool {
-	return n >= minRequests && n*oneIn >= u.Requests
+// isSignificantShareOfRequests reports whether n is at least minRequestsForAlert and at least 1/oneIn of the day's requests.
+func (u *DailyUsage) isSignificantShareOfRequests(n, oneIn int64) bool {
+	return n >= minRequestsForAlert && n*oneIn >= u.Requests
 }
 
 // meanPromptTokens returns the mean number of input tokens per served request.
@@ -107,7 +107,7 @@ type Baseline struct {
 
 // SpikeFactor returns the factor by which a day's cost must exceed WeekdayMedian to be unusual.
 func (b *Baseline) SpikeFactor() float64 {
-	return math.Exp(unusualSigmas * madToSigma * max(b.LogDeviation, 0.1))
+	return math.Exp(unusualCostStdDevs * madToSigma * max(b.LogDeviation, 0.1))
 }
 
 // NewBaseline computes a baseline from past days. past[0] is yesterday.
@@ -144,7 +144,7 @@ func NewBaseline(past *[historyDays]DailyUsage, today time.Time) Baseline {
 		d := &past[i]
 		requests += d.Requests
 		failed += d.Failed
-		if d.Served >= minRequests {
+		if d.Served >= minRequestsForAlert {
 			b.MaxMeanPrompt = max(b.MaxMeanPrompt, d.meanPromptTokens())
 		}
 		if d.Requests > 0 {

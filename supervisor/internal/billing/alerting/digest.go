@@ -23,7 +23,7 @@ const (
 // dueDigest returns the summary of yesterday's usage as an alert if it is time to send it, the tenant had
 // usage, and an AlertRule subscribes to it. It sets last.digestDone so that this happens once a day.
 func (m *Monitor) dueDigest(
-	ctx context.Context, view *state.View, t *state.Tenant, last *tenantProgress, now time.Time,
+	ctx context.Context, view *state.View, t *state.Tenant, last *tenantEvaluationState, now time.Time,
 ) ([]command.Alert, error) {
 	if last.digestDone || now.Hour() < digestHour {
 		return nil, nil

@@ -34,9 +34,9 @@ const (
 	levelModel   = "model"
 )
 
-// maxModels limits the number of models that are evaluated, because a compromised worker can report
+// maxEvaluatedModels limits the number of models that are evaluated, because a compromised worker can report
 // any number of them. Models beyond the limit have no history and therefore appear to be new.
-const maxModels = 10_000
+const maxEvaluatedModels = 10_000
 
 // collectFacts reads the tenant's usage of the day of now. If baselines is nil and there is any usage
 // on that day, it also computes the baselines from the preceding days.
@@ -111,7 +111,7 @@ func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last 
 			fn(s, int(today.Sub(day).Hours()/24), &rows[i], hour)
 		}
 	}
-	q.By, q.MaxGroups = []string{"provider", "upstream_model", "profile"}, maxModels
+	q.By, q.MaxGroups = []string{"provider", "upstream_model", "profile"}, maxEvaluatedModels
 	rows, err = m.cfg.Usage.Report(q)
 	for i := range rows {
 		if v := rows[i].Values; v[0] != "" && v[2] == "" { // Skip rejected requests and GPU time.

@@ -79,7 +79,7 @@ func TestSlackMarkupIsEscapedAndRedirectsAreNotFollowed(t *testing.T) {
 
 // A compromised worker can report any number of models. The leader, which all tenants share, must use
 // little memory for each of them.
-func TestMemoryPerReportedModelIsBounded(t *testing.T) {
+func TestManyModelNamesInUsageNeedLittleMemoryEach(t *testing.T) {
 	w := newMonitorFixture(t)
 	const batchSize = 1000
 	models := 10 * batchSize

@@ -76,7 +76,7 @@ func (p *fakeSMTPServer) serve(conn net.Conn) {
 }
 
 // The digest of yesterday is due at 07:00. Monitor.Digest, which the CLI prints, returns the same text.
-func TestOwnerReceivesAlertAndDigestByMailOnce(t *testing.T) {
+func TestTenantOwnerReceivesAlertAndDailySummaryByMailOnce(t *testing.T) {
 	w, server := newMonitorFixture(t), newFakeSMTPServer(t)
 	y, m, d := w.now.Date()
 	w.now = time.Date(y, m, d, 6, 59, 0, 0, time.UTC)
@@ -131,7 +131,7 @@ func (c *failingLedger) Report(q ledger.Query) ([]ledger.Row, error) {
 	return c.Ledger.Report(q)
 }
 
-func TestDigestIsKeptWhenLaterEvaluationFails(t *testing.T) {
+func TestDailySummaryIsNotLostWhenRuleEvaluationFails(t *testing.T) {
 	w := newMonitorFixture(t)
 	y, m, d := w.now.Date()
 	w.now = time.Date(y, m, d, 8, 0, 0, 0, time.UTC)

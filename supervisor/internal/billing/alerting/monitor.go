@@ -64,26 +64,26 @@ const (
 // other, but not with themselves.
 type Monitor struct {
 	cfg              Config
-	progressByTenant map[bulkhead.TenantID]tenantProgress
+	progressByTenant map[bulkhead.TenantID]tenantEvaluationState
 	backoffsBySink   map[string]backoff // retry state of each failing alert destination, by sink ID
 	alertsRaised     chan struct{}      // signals that there are new alerts to send; has a buffer of one
 
 	FailingSeconds *prometheus.GaugeVec // time for which each alert rule has been failing to deliver
 }
 
-// tenantProgress is the state that carries over from one evaluation of a tenant to the next.
-type tenantProgress struct {
-	day          string
-	evaluatedSeq uint64 // sequence number of the tenant's last usage record that has been evaluated
-	baselines    map[Subject]Baseline
-	digestDone   bool // yesterday's usage summary has been queued for sending or is not needed
+// tenantEvaluationState is the state that carries over from one evaluation of a tenant to the next.
+type tenantEvaluationState struct {
+	day                   string
+	lastEvaluatedUsageSeq uint64 // sequence number of the tenant's last usage record that has been evaluated
+	baselines             map[Subject]Baseline
+	digestDone            bool // yesterday's usage summary has been queued for sending or is not needed
 }
 
 // New returns a Monitor. It does nothing until Run is called.
 func New(cfg Config) *Monitor {
 	return &Monitor{
 		cfg:              cfg,
-		progressByTenant: map[bulkhead.TenantID]tenantProgress{},
+		progressByTenant: map[bulkhead.TenantID]tenantEvaluationState{},
 		backoffsBySink:   map[string]backoff{},
 		alertsRaised:     make(chan struct{}, 1),
 		FailingSeconds: prometheus.NewGaugeVec(prometheus.GaugeOpts{
@@ -134,7 +134,7 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 	view := m.cfg.Cluster.State().View()
 	var mu sync.Mutex
 	var errs []error
-	next := map[bulkhead.TenantID]tenantProgress{}
+	next := map[bulkhead.TenantID]tenantEvaluationState{}
 	var g errgroup.Group
 	g.SetLimit(maxConcurrentTenants)
 	for _, id := range view.Tenants() {
@@ -168,13 +168,13 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 
 // evaluateTenant returns the new alerts for a tenant and updates last.
 func (m *Monitor) evaluateTenant(
-	ctx context.Context, view *state.View, t *state.Tenant, last *tenantProgress, now time.Time,
+	ctx context.Context, view *state.View, t *state.Tenant, last *tenantEvaluationState, now time.Time,
 ) ([]command.Alert, error) {
 	if day := now.Format(time.DateOnly); last.day != day {
-		*last = tenantProgress{day: day}
+		*last = tenantEvaluationState{day: day}
 	}
 	digest, err := m.dueDigest(ctx, view, t, last, now)
-	if err != nil || last.evaluatedSeq == t.AppliedSeq {
+	if err != nil || last.lastEvaluatedUsageSeq == t.AppliedSeq {
 		return digest, err
 	}
 	f, err := m.collectFacts(t.ID, now, last.baselines)
@@ -191,7 +191,7 @@ func (m *Monitor) evaluateTenant(
 			m.cfg.Log.Warn("failed to query key networks", zap.String("tenant", string(t.ID)), zap.Error(err))
 		}
 	}
-	last.baselines, last.evaluatedSeq = f.Baselines, t.AppliedSeq
+	last.baselines, last.lastEvaluatedUsageSeq = f.Baselines, t.AppliedSeq
 	return append(digest, applyRules(view, f)...), nil
 }
 

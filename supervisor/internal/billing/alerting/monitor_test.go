@@ -412,7 +412,7 @@ func TestFailedWebhookIsRetriedWithBackoff(t *testing.T) {
 	}
 }
 
-func TestEveryFailingSinkIsReportedAndBacksOff(t *testing.T) {
+func TestEveryFailingAlertDestinationIsReportedAndBacksOff(t *testing.T) {
 	w := newMonitorFixture(t)
 	var all []manifest.Object
 	for i := range 500 {

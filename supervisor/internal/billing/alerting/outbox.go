@@ -23,15 +23,15 @@ const (
 	maxBackoff  = time.Hour // longest delay between retries after repeated delivery failures
 )
 
-// maxSinks is the number of alert rules that can apply to one tenant. An alert cannot list more.
-const maxSinks = 64
+// maxAlertSinksPerTenant is the number of alert rules that can apply to one tenant. An alert cannot list more.
+const maxAlertSinksPerTenant = 64
 
-// sinksFor returns the platform's alert rules followed by the tenant's, at most maxSinks in total.
+// sinksFor returns the platform's alert rules followed by the tenant's, at most maxAlertSinksPerTenant in total.
 func sinksFor(view *state.View, id bulkhead.TenantID) (out []alertSink) {
 	for _, o := range append(view.ObjectsOf(manifest.KindAlertRule, ""), view.ObjectsOf(manifest.KindAlertRule, id)...) {
 		out = append(out, newSink(view, o))
 	}
-	return out[:min(len(out), maxSinks)]
+	return out[:min(len(out), maxAlertSinksPerTenant)]
 }
 
 // subscribesTo reports whether the sink handles the alerts of the named built-in rule.
@@ -59,8 +59,8 @@ func (s *alertSink) subscribeToAlert(a *command.Alert, percent int) {
 	}
 }
 
-// isQuiet reports whether now, in the tenant's time zone, is within the sink's quiet hours.
-func (s *alertSink) isQuiet(now time.Time) bool {
+// inQuietHours reports whether now, in the tenant's time zone, is within the sink's quiet hours.
+func (s *alertSink) inQuietHours(now time.Time) bool {
 	from, to, _ := s.QuietHours()
 	at := time.Duration(now.Hour())*time.Hour + time.Duration(now.Minute())*time.Minute
 	if from <= to {
@@ -152,7 +152,7 @@ func (m *Monitor) flushSink(ctx context.Context, s *alertSink, now time.Time) er
 		// Alertmanager expects an active alert to be repeated until it ends.
 		mustRepeat := s.Format == manifest.FormatAlertmanager && a.ExpiresAt > now.UnixMilli()
 		isPending := slices.Contains(a.Sinks, s.id) && (mustRepeat || !slices.Contains(a.Sent, s.id))
-		if isPending && !s.isQuiet(now.In(ledger.TimeZone(s.view, a.Tenant))) {
+		if isPending && !s.inQuietHours(now.In(ledger.TimeZone(s.view, a.Tenant))) {
 			due = append(due, a)
 		}
 	}

@@ -27,37 +27,37 @@ type rule struct {
 
 // Thresholds below which the rules do not fire.
 const (
-	minSpikeCost   = 5  // lowest daily cost that can count as a spike, in units of the currency
-	minRequests    = 20 // fewest requests in a day for which the rules that count requests fire
-	minActiveDays  = 14 // days with usage in the last 4 weeks that a comparison with the baseline needs
-	minHistoryDays = 7  // days that must pass after the first use before there is a baseline
+	minSpikeCost        = 5  // lowest daily cost that can count as a spike, in units of the currency
+	minRequestsForAlert = 20 // fewest requests in a day for which the rules that count requests fire
+	minActiveDays       = 14 // days with usage in the last 4 weeks that a comparison with the baseline needs
+	minHistoryDays      = 7  // days that must pass after the first use before there is a baseline
 )
 
 // rules lists the built-in alert conditions. A new rule needs only a row and its function.
 var rules = [...]rule{
-	{"budget", "50, 80, 95 or 100 % of a daily or monthly limit is used", findUsedBudgets},
+	{"budget", "50, 80, 95 or 100 % of a daily or monthly limit is used", findReachedBudgetThresholds},
 	{"projection", "the monthly cost will exceed its limit if spending continues as usual", findProjectedOverruns},
 	{"spike", "the day's cost is more than 3 times the third highest of the last 4 weeks",
-		perSubject(checkCostSpike, levelTenant, levelAccount)},
+		ruleForEachSubject(checkCostSpike, levelTenant, levelAccount)},
 	{"unusual", "the day's cost is far above the usual cost for its weekday, after steady spending",
-		perSubject(checkUnusualCost, levelTenant, levelAccount)},
-	{"prompts", "prompts are more than 3 times as long as on any day of the last 4 weeks", perSubject(checkPromptSize, levelAccount)},
-	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", perSubject(checkOffHours, levelAccount)},
-	{"new_model", "an upstream model is used for the first time in 8 weeks", perSubject(checkNewModel, levelModel)},
+		ruleForEachSubject(checkUnusualCost, levelTenant, levelAccount)},
+	{"prompts", "prompts are more than 3 times as long as on any day of the last 4 weeks", ruleForEachSubject(checkPromptSize, levelAccount)},
+	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", ruleForEachSubject(checkOffHours, levelAccount)},
+	{"new_model", "an upstream model is used for the first time in 8 weeks", ruleForEachSubject(checkNewModel, levelModel)},
 	{"key_networks", "a key is used from several networks, so it may be shared or leaked (once a month)", findSharedKeys},
-	{"errors", "a quarter of the requests fail, far more than usual", perSubject(checkErrors, levelAccount)},
-	{"retries", "a quarter of the requests need a retry", perSubject(checkRetries, levelAccount)},
-	{"refusals", "half of the requests exceed a limit, which is too low or hit by a retry loop", perSubject(checkRejections, levelAccount)},
-	{"unpriced", "some usage has no price and is therefore not billed", perSubject(checkUnpriced, levelTenant)},
-	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", perSubject(checkUnknownCharges, levelTenant)},
+	{"errors", "a quarter of the requests fail, far more than usual", ruleForEachSubject(checkErrors, levelAccount)},
+	{"retries", "a quarter of the requests need a retry", ruleForEachSubject(checkRetries, levelAccount)},
+	{"refusals", "half of the requests exceed a limit, which is too low or hit by a retry loop", ruleForEachSubject(checkRejections, levelAccount)},
+	{"unpriced", "some usage has no price and is therefore not billed", ruleForEachSubject(checkUnpricedUsage, levelTenant)},
+	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", ruleForEachSubject(checkUnknownCharges, levelTenant)},
 }
 
 // subjectCheck tests an alert condition for one Subject, such as a tenant or a model, given its usage today
 // and its normal usage. It returns a description of the problem, or "" if there is none.
 type subjectCheck func(f *Facts, today *DailyUsage, baseline *Baseline) string
 
-// perSubject returns a rule function that applies check to every subject at the given levels.
-func perSubject(check subjectCheck, levels ...string) func(*Facts) []Finding {
+// ruleForEachSubject returns a rule function that applies check to every subject at the given levels.
+func ruleForEachSubject(check subjectCheck, levels ...string) func(*Facts) []Finding {
 	return func(f *Facts) (out []Finding) {
 		for s, today := range f.Today {
 			if !slices.Contains(levels, s.Level) {
@@ -85,7 +85,7 @@ func checkCostSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
 }
 
 func checkUnusualCost(f *Facts, today *DailyUsage, baseline *Baseline) string {
-	isSteady := baseline.DaysWithCost >= minActiveDays && baseline.LogDeviation <= maxSteadyDeviation && baseline.WeekdayMedian > 0
+	isSteady := baseline.DaysWithCost >= minActiveDays && baseline.LogDeviation <= maxSteadySpendingDeviation && baseline.WeekdayMedian > 0
 	isSpike := today.Cost > 3*baseline.ThirdHighestCost // reported by checkCostSpike
 	isHigh := today.Cost > minSpikeCost && today.Cost > baseline.WeekdayMedian*baseline.SpikeFactor()
 	if !isSteady || isSpike || !isHigh {
@@ -96,7 +96,7 @@ func checkUnusualCost(f *Facts, today *DailyUsage, baseline *Baseline) string {
 }
 
 func checkPromptSize(_ *Facts, today *DailyUsage, baseline *Baseline) string {
-	if today.Served < minRequests || baseline.MaxMeanPrompt <= 0 || today.meanPromptTokens() <= 3*baseline.MaxMeanPrompt {
+	if today.Served < minRequestsForAlert || baseline.MaxMeanPrompt <= 0 || today.meanPromptTokens() <= 3*baseline.MaxMeanPrompt {
 		return ""
 	}
 	return fmt.Sprintf("sends %.0f tokens per request today; the highest daily mean of the last 4 weeks was %.0f",
@@ -105,7 +105,7 @@ func checkPromptSize(_ *Facts, today *DailyUsage, baseline *Baseline) string {
 
 func checkOffHours(_ *Facts, today *DailyUsage, baseline *Baseline) string {
 	n, firstHour := today.offHoursRequests(baseline.ActiveHours)
-	if n < minRequests || baseline.ActiveDays < minActiveDays {
+	if n < minRequestsForAlert || baseline.ActiveDays < minActiveDays {
 		return ""
 	}
 	return fmt.Sprintf("has had %d requests outside its usual hours, starting at %02d:00", n, firstHour)
@@ -121,7 +121,7 @@ func checkNewModel(f *Facts, today *DailyUsage, baseline *Baseline) string {
 
 func findSharedKeys(f *Facts) (out []Finding) {
 	for key, networks := range f.KeyNetworks {
-		if s := (Subject{"key", string(key)}); f.Today[s].Requests >= minRequests {
+		if s := (Subject{"key", string(key)}); f.Today[s].Requests >= minRequestsForAlert {
 			text := fmt.Sprintf("is used from %d networks; see bulkhead logs --by key_id,client", networks)
 			out = append(out, Finding{Subject: s, Text: text, Monthly: true})
 		}
@@ -131,27 +131,27 @@ func findSharedKeys(f *Facts) (out []Finding) {
 
 func checkErrors(_ *Facts, today *DailyUsage, baseline *Baseline) string {
 	usualFailures := baseline.FailureRate * float64(today.Requests)
-	if !today.isSignificant(today.Failed, 4) || float64(today.Failed) <= 2*usualFailures {
+	if !today.isSignificantShareOfRequests(today.Failed, 4) || float64(today.Failed) <= 2*usualFailures {
 		return ""
 	}
 	return fmt.Sprintf("has had %d of %d requests fail today", today.Failed, today.Requests)
 }
 
 func checkRetries(_ *Facts, today *DailyUsage, _ *Baseline) string {
-	if !today.isSignificant(today.Retried, 4) {
+	if !today.isSignificantShareOfRequests(today.Retried, 4) {
 		return ""
 	}
 	return fmt.Sprintf("has needed %d retries for %d requests today", today.Retried, today.Requests)
 }
 
 func checkRejections(_ *Facts, today *DailyUsage, _ *Baseline) string {
-	if !today.isSignificant(today.Refused, 2) {
+	if !today.isSignificantShareOfRequests(today.Refused, 2) {
 		return ""
 	}
 	return fmt.Sprintf("has had %d of %d requests rejected by a limit today", today.Refused, today.Requests)
 }
 
-func checkUnpriced(_ *Facts, today *DailyUsage, _ *Baseline) string {
+func checkUnpricedUsage(_ *Facts, today *DailyUsage, _ *Baseline) string {
 	if today.Unpriced <= 0 {
 		return ""
 	}
@@ -171,9 +171,9 @@ const (
 	monthlyLimitSuffix = " per month"
 )
 
-// findUsedBudgets reports, for each daily or monthly limit, the highest threshold (50, 80, 95 or 100%) that
+// findReachedBudgetThresholds reports, for each daily or monthly limit, the highest threshold (50, 80, 95 or 100%) that
 // its usage has reached.
-func findUsedBudgets(f *Facts) (out []Finding) {
+func findReachedBudgetThresholds(f *Facts) (out []Finding) {
 	for _, c := range f.Limits {
 		used, limit := parseDecimal(c.Used), parseDecimal(c.Max)
 		for _, percent := range []int{100, 95, 80, 50} {

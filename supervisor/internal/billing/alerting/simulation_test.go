@@ -14,9 +14,9 @@ type spendingProfile struct {
 	name                                 string
 	weekdayMedianCost, weekendMedianCost float64
 	logNormalSigma, idleDayFraction      float64
-	maxFalseSpikes                       float64 // tolerated false alarms of the rule "spike", per tenant and month
+	maxFalseSpikeAlerts                  float64 // tolerated false alarms of the rule "spike", per tenant and month
 	// Tolerated false alarms of the rule "unusual", per tenant and month.
-	maxFalseUnusual float64
+	maxFalseUnusualCostAlerts float64
 	// Fraction of expensive days that each rule must detect; such a day costs 10 times the median for "spike"
 	// and 2.9 times for "unusual".
 	minDetectionRate map[string]float64
@@ -87,8 +87,8 @@ func TestCostRulesMeetFalseAlarmAndDetectionTargets(t *testing.T) {
 		month := looked / 30
 		t.Logf("%-7s false alarms a month: spike %.2f, unusual %.2f; found: %.0f %% of 10 times as spike, %.0f %% of 2.9 times as unusual",
 			k.name, alarms["spike"]/month, alarms["unusual"]/month, 100*hits["spike"]/tries, 100*hits["unusual"]/tries)
-		if alarms["spike"]/month > k.maxFalseSpikes || alarms["unusual"]/month > k.maxFalseUnusual {
-			t.Errorf("%s: more false alarms than %.2f and %.2f", k.name, k.maxFalseSpikes, k.maxFalseUnusual)
+		if alarms["spike"]/month > k.maxFalseSpikeAlerts || alarms["unusual"]/month > k.maxFalseUnusualCostAlerts {
+			t.Errorf("%s: more false alarms than %.2f and %.2f", k.name, k.maxFalseSpikeAlerts, k.maxFalseUnusualCostAlerts)
 		}
 		for rule, least := range k.minDetectionRate {
 			if hits[rule]/tries < least {

@@ -47,19 +47,19 @@ type Config struct {
 }
 
 const (
-	periodCloseInterval = 10 * time.Minute
-	// dayCloseDelay is how long after the end of a day its usage is archived. Usage that is reported later
+	archiveRunInterval = 10 * time.Minute
+	// dayArchiveDelay is how long after the end of a day its usage is archived. Usage that is reported later
 	// goes into the next version of the month's archive file.
-	dayCloseDelay = 24 * time.Hour
-	// monthCloseDelay is how long after the end of a month its bill (statement) is issued. Usage that is
+	dayArchiveDelay = 24 * time.Hour
+	// monthlyStatementDelay is how long after the end of a month its bill (statement) is issued. Usage that is
 	// reported later goes into the next statement.
-	monthCloseDelay = 3 * 24 * time.Hour
+	monthlyStatementDelay = 3 * 24 * time.Hour
 	// fileLostTimeout is how long this node tries to fetch a file that is not replicated before it treats
 	// the file as lost.
 	fileLostTimeout = 24 * time.Hour
-	// maxMonthsBack is the number of past months that get their own statement. The earliest statement
+	// maxPastMonthsWithStatement is the number of past months that get their own statement. The earliest statement
 	// includes all older usage, because a compromised worker can report any date.
-	maxMonthsBack = 36
+	maxPastMonthsWithStatement = 36
 )
 
 // Archive moves the usage of past days from the cluster state into encrypted files, issues the monthly
@@ -105,7 +105,7 @@ func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, err
 			return readStatement(file)
 		}
 	}
-	if month < time.Now().Add(-monthCloseDelay-periodCloseInterval).Format(monthLayout) {
+	if month < time.Now().Add(-monthlyStatementDelay-archiveRunInterval).Format(monthLayout) {
 		return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement for "+month+" because it had no usage.")
 	}
 	return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound,
@@ -115,7 +115,7 @@ func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, err
 // Run periodically archives past days and issues the statements of past months, until ctx ends. It may be
 // called once.
 func (a *Archive) Run(ctx context.Context) {
-	tick := time.NewTicker(periodCloseInterval)
+	tick := time.NewTicker(archiveRunInterval)
 	defer tick.Stop()
 	for {
 		if a.cfg.IsLeader() {
@@ -163,7 +163,7 @@ func (a *Archive) archiveNextStep(
 			pending = &c
 		}
 	}
-	oldest := oldestOpenDay(view, id)
+	oldest := oldestUnarchivedDay(view, id)
 	if oldest == "" && pending == nil && (last == nil || last.Final) {
 		return false, nil
 	}
@@ -190,7 +190,7 @@ func (a *Archive) archiveNextStep(
 		// Usage that was reported after its month was billed goes into the next month.
 		oldest, last = max(oldest, nextMonth(last.Month)), nil
 	}
-	c := nextDuePeriod(last, oldest, now.In(zone))
+	c := nextPeriodToArchive(last, oldest, now.In(zone))
 	if c == nil {
 		return false, nil
 	}
@@ -207,8 +207,8 @@ func (a *Archive) archiveNextStep(
 	return a.writeFile(ctx, &tenant, c, archivedRows, now.In(zone))
 }
 
-// oldestOpenDay returns the earliest day for which the state has usage rows of a tenant, or "".
-func oldestOpenDay(view *state.View, id bulkhead.TenantID) string {
+// oldestUnarchivedDay returns the earliest day for which the state has usage rows of a tenant, or "".
+func oldestUnarchivedDay(view *state.View, id bulkhead.TenantID) string {
 	oldest := ""
 	view.UsageOf(id, func(r state.UsageRow) bool {
 		if oldest == "" || r.Day < oldest {
@@ -219,17 +219,17 @@ func oldestOpenDay(view *state.View, id bulkhead.TenantID) string {
 	return oldest
 }
 
-// nextDuePeriod returns the next period to archive, or nil if none is due. It continues the month of last,
+// nextPeriodToArchive returns the next period to archive, or nil if none is due. It continues the month of last,
 // the most recent file. If last is nil, it starts the month of oldest, the earliest unarchived day.
-func nextDuePeriod(last *command.ArchiveUsage, oldest string, now time.Time) *command.ArchiveUsage {
+func nextPeriodToArchive(last *command.ArchiveUsage, oldest string, now time.Time) *command.ArchiveUsage {
 	c := new(command.ArchiveUsage)
 	if last != nil {
 		c.Month = last.Month
 	} else {
-		c.Month = max(oldest, now.AddDate(0, -maxMonthsBack, 0).Format(monthLayout))[:len(monthLayout)]
+		c.Month = max(oldest, now.AddDate(0, -maxPastMonthsWithStatement, 0).Format(monthLayout))[:len(monthLayout)]
 	}
-	c.Final = c.Month < now.Add(-monthCloseDelay).Format(monthLayout)
-	c.Until = min(c.Month+"-31", now.Add(-dayCloseDelay).AddDate(0, 0, -1).Format(time.DateOnly))
+	c.Final = c.Month < now.Add(-monthlyStatementDelay).Format(monthLayout)
+	c.Until = min(c.Month+"-31", now.Add(-dayArchiveDelay).AddDate(0, 0, -1).Format(time.DateOnly))
 	if last != nil {
 		c.Until = max(c.Until, last.Until) // The tenant's time zone may have changed.
 	}

@@ -91,7 +91,7 @@ func statementTotal(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum 
 // This test commits half a year of random usage, some of it late, and archives it at random moments with
 // random failures. The report must always equal the sum of the committed usage, the cluster state must keep
 // only a few days, and in the end the monthly statements must equal that sum too.
-func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
+func TestArchivingPreservesUsageTotalsUnderRandomFailures(t *testing.T) {
 	t.Parallel()
 	zones := []string{"UTC", "Pacific/Apia", "America/Los_Angeles", "Europe/Berlin", "Asia/Kolkata"}
 	months := 6
@@ -161,7 +161,7 @@ func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 	}
 }
 
-func TestClosingPeriodsLeavesReportsUnchanged(t *testing.T) {
+func TestArchivingLeavesUsageReportsUnchanged(t *testing.T) {
 	t.Parallel()
 	f, _ := newFixture(t, "Pacific/Apia")
 	now := time.Now()
@@ -286,7 +286,7 @@ func TestHourlyReportsHandleDaylightSavingTime(t *testing.T) {
 
 // Without usage, archiving adds no commands to the Raft log. Usage that is reported late causes at most one
 // new file per day.
-func TestClosingProposesNothingForIdleTenants(t *testing.T) {
+func TestArchivingWritesNoRaftCommandsForIdleTenants(t *testing.T) {
 	t.Parallel()
 	f, _ := newFixture(t, "")
 	closeAt := func(day int, hours ...int) (commands uint64) {
@@ -319,7 +319,7 @@ func TestClosingProposesNothingForIdleTenants(t *testing.T) {
 	}
 }
 
-func TestLostFileIsRebuiltFromArchivedTotals(t *testing.T) {
+func TestLostArchiveFileIsRebuiltFromTotalsInClusterState(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
 	now := time.Now()
@@ -347,7 +347,7 @@ func TestLostFileIsRebuiltFromArchivedTotals(t *testing.T) {
 }
 
 // Receipts that are committed while a file is being replicated stay in the state and go into the next file.
-func TestRowsLeaveStateOnlyAfterTheirFileIsReplicated(t *testing.T) {
+func TestUsageRowsAreDeletedOnlyAfterTheirArchiveFileIsReplicated(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
 	at := time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)
@@ -370,7 +370,7 @@ func TestRowsLeaveStateOnlyAfterTheirFileIsReplicated(t *testing.T) {
 	}
 }
 
-func TestUsageFromDistantPastJoinsOneStatement(t *testing.T) {
+func TestVeryOldUsageIsBilledOnASingleStatement(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
 	for year := range 50 {

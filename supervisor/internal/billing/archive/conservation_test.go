@@ -46,8 +46,8 @@ func (s totalsByKey) firstDifference(other totalsByKey) string {
 	return ""
 }
 
-// countedColumns returns the amount that a receipt adds to each count column of a report or statement.
-func countedColumns(r *receipt.Receipt) map[string]int64 {
+// receiptCountsByColumn returns the amount that a receipt adds to each count column of a report or statement.
+func receiptCountsByColumn(r *receipt.Receipt) map[string]int64 {
 	one := func(is bool) int64 {
 		if is {
 			return 1
@@ -73,7 +73,7 @@ func (s totalsByKey) addLine(t *testing.T, tenant, time string, line []byte) {
 		t.Fatal(err)
 	}
 	at := tenant + " " + fmt.Sprint(cells[time])[:len("2006-01")]
-	for column := range countedColumns(new(receipt.Receipt)) {
+	for column := range receiptCountsByColumn(new(receipt.Receipt)) {
 		n, ok := new(big.Int).SetString(fmt.Sprint(cells[column]), 10)
 		if !ok {
 			t.Fatalf("no %s in %s", column, line)
@@ -163,7 +163,7 @@ func (m *monthEndSimulation) commitUsage() {
 	for i := range list {
 		r := &list[i]
 		at := fmt.Sprintf("%s %s", id, r.Day[:len("2006-01")])
-		for column, n := range countedColumns(r) {
+		for column, n := range receiptCountsByColumn(r) {
 			m.wantTotals.add(at+" "+column, big.NewInt(n))
 		}
 		m.wantTotals.add(at+" cost "+r.Currency, big.NewInt(int64(r.Cost)))

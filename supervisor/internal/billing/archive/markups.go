@@ -74,7 +74,7 @@ func surchargeLines(
 ) (lines []ledger.Row, err error) {
 	add := func(name, center, currency string, cost bulkhead.Total) {
 		lines = append(lines, ledger.Row{
-			By:       lineDimensions(),
+			By:       statementLineDimensions(),
 			Values:   []string{month, center, string(tenant.ID), "", "", "(" + name + ")", "", ""},
 			Currency: currency,
 			Totals:   receipt.Totals{Cost: cost},

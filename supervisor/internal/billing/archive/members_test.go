@@ -108,7 +108,7 @@ func newArchiverNodes(t *testing.T, c *clustertest.Cluster, dir string, faultsOf
 
 // Three nodes with skewed clocks close several months while leadership keeps changing. In the end they
 // must have the same state, files and statements, with every receipt counted once.
-func TestStatementsAgreeDespiteLeaderChanges(t *testing.T) {
+func TestAllNodesHaveSameBillingStatementsDespiteLeaderChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates three nodes over three months")
 	}
@@ -158,16 +158,16 @@ func TestStatementsAgreeDespiteLeaderChanges(t *testing.T) {
 			}
 		}
 		time.Sleep(10 * time.Second) // In virtual time, let every node apply the whole log.
-		checkMembersAgree(t, members, requests)
+		checkNodesHaveSameStatements(t, members, requests)
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// checkMembersAgree checks that all members have identical states and statements, and report the given
+// checkNodesHaveSameStatements checks that all members have identical states and statements, and report the given
 // number of requests.
-func checkMembersAgree(t *testing.T, members map[string]*archiverNode, requests int64) {
+func checkNodesHaveSameStatements(t *testing.T, members map[string]*archiverNode, requests int64) {
 	var want []byte
 	for id, m := range members {
 		var got bytes.Buffer

@@ -157,7 +157,7 @@ func aggregateColumns(dimensions, measures []columnData, numRows int) []state.Us
 	groupOfRow := make([]int32, numRows)
 	numGroups := 1
 	for _, c := range dimensions {
-		numGroups = splitGroups(groupOfRow, c.dictionaryIndexes)
+		numGroups = splitRowGroupsByColumn(groupOfRow, c.dictionaryIndexes)
 	}
 
 	// Groups are numbered in order of appearance, so the first row of each is easy to recognize.
@@ -180,10 +180,10 @@ func aggregateColumns(dimensions, measures []columnData, numRows int) []state.Us
 
 func isZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
-// splitGroups refines a grouping of rows by one more column. groupOfRow holds each row's group number, and
+// splitRowGroupsByColumn refines a grouping of rows by one more column. groupOfRow holds each row's group number, and
 // codes holds each row's dictionary index in that column. Rows stay in the same group only if their codes are
 // equal. It numbers the groups in order of appearance and returns their count.
-func splitGroups(groupOfRow, codes []int32) int {
+func splitRowGroupsByColumn(groupOfRow, codes []int32) int {
 	groups := map[[2]int32]int32{}
 	lastKey := [2]int32{-1}
 	var group int32

@@ -41,8 +41,8 @@ type Total struct {
 	Cost     bulkhead.Total `json:"cost"`
 }
 
-// lineDimensions returns the dimensions by which the lines of a statement are grouped.
-func lineDimensions() []string {
+// statementLineDimensions returns the dimensions by which the lines of a statement are grouped.
+func statementLineDimensions() []string {
 	return []string{"month", "cost_center", "tenant", "project", "env", "model", "provider", "hosting"}
 }
 
@@ -59,12 +59,12 @@ func (a *Archive) signStatement(
 		Cluster: a.cfg.ClusterName, Tenant: tenant.ID, Month: month, TimeZone: now.Location().String(), Owner: tenant.Spec.Owner,
 		ClosedAt: now.UTC().Truncate(time.Second), Receipts: tenant.TreeSize, Root: base64.StdEncoding.EncodeToString(tenant.TreeRoot),
 	}
-	lines, err := ledger.Sum(rows, lineDimensions())
+	lines, err := ledger.Sum(rows, statementLineDimensions())
 	if len(lines) > maxStatementLines {
 		for i := range rows {
 			rows[i].Model = state.OtherName
 		}
-		lines, err = ledger.Sum(rows, lineDimensions())
+		lines, err = ledger.Sum(rows, statementLineDimensions())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sum statement lines: %w", err)

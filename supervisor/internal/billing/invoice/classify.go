@@ -59,14 +59,14 @@ var verdictExplanations = map[Verdict]string{
 // OK reports whether the verdict needs no investigation.
 func (v Verdict) OK() bool { return slices.Contains([]Verdict{Matched, Rounding, Settled, Early}, v) }
 
-// sideTotals holds the totals of either the invoice or the ledger in a comparison.
-type sideTotals struct {
+// tokenAndCostTotals holds the totals of either the invoice or the ledger in a comparison.
+type tokenAndCostTotals struct {
 	Counts
 	costsByCurrency map[string]*big.Rat // by currency
 	lineCount       int64               // number of invoice lines or ledger rows
 }
 
-func (s *sideTotals) add(o sideTotals) {
+func (s *tokenAndCostTotals) add(o tokenAndCostTotals) {
 	s.Counts = s.plus(o.Counts, 1)
 	s.lineCount += o.lineCount
 	for currency, amount := range o.costsByCurrency {
@@ -78,13 +78,13 @@ func (s *sideTotals) add(o sideTotals) {
 }
 
 // amount returns the cost in a currency, which is zero if there is none.
-func (s *sideTotals) amount(currency string) *big.Rat {
+func (s *tokenAndCostTotals) amount(currency string) *big.Rat {
 	return cmp.Or(s.costsByCurrency[currency], new(big.Rat))
 }
 
 // currencies returns the sorted currencies in which the sides have a cost, or [""] if there are none.
 // It ignores the zero cost without a currency that unpriced usage has.
-func currencies(sides ...sideTotals) (all []string) {
+func currencies(sides ...tokenAndCostTotals) (all []string) {
 	for _, s := range sides {
 		for currency, amount := range s.costsByCurrency {
 			if currency != "" || amount.Sign() != 0 {
@@ -118,10 +118,10 @@ func (c Counts) plus(d Counts, sign int64) Counts {
 // that have the same verdict.
 type comparison struct {
 	days              []string // the days that were merged into this comparison
-	isNonModel        bool     // the charge is not for a model
+	isNonModelCharge  bool     // the charge is not for a model
 	hasTokens         bool     // the invoice has token counts
-	invoice, ledger   sideTotals
-	duplicates        sideTotals // the invoice lines that are duplicates
+	invoice, ledger   tokenAndCostTotals
+	duplicates        tokenAndCostTotals // the invoice lines that are duplicates
 	serviceTiers      []string
 	maxRoundingError  *big.Rat     // the largest total error that rounding in the invoice can cause
 	invoiceFileHash   string       // SHA-256 of the invoice file that has the cost
@@ -131,7 +131,7 @@ type comparison struct {
 }
 
 func (c *comparison) addLine(l *Line) {
-	s := sideTotals{Counts: l.Counts, lineCount: 1}
+	s := tokenAndCostTotals{Counts: l.Counts, lineCount: 1}
 	if l.Cost != nil {
 		s.costsByCurrency = map[string]*big.Rat{l.Currency: l.Cost}
 	}
@@ -139,7 +139,7 @@ func (c *comparison) addLine(l *Line) {
 	if l.IsDuplicate {
 		c.duplicates.add(s)
 	}
-	c.isNonModel = l.Model == ""
+	c.isNonModelCharge = l.Model == ""
 	c.hasTokens = c.hasTokens || l.HasTokens
 	c.maxRoundingError = new(big.Rat).Add(cmp.Or(c.maxRoundingError, new(big.Rat)), cmp.Or(l.Rounding, new(big.Rat)))
 	c.addTier(l.Tier)
@@ -155,7 +155,7 @@ func (c *comparison) addTier(tiers ...string) {
 
 func (c *comparison) addRow(r *LedgerRow) {
 	write := r.CacheWrite + r.CacheWriteHour
-	c.ledger.add(sideTotals{
+	c.ledger.add(tokenAndCostTotals{
 		Counts:          Counts{r.Input - r.CacheRead - write, r.CacheRead, write, r.Output},
 		costsByCurrency: map[string]*big.Rat{r.Currency: toRat(r.Cost.Plus(r.Corrections))},
 		lineCount:       1,
@@ -223,7 +223,7 @@ func (c *comparison) classify() Verdict {
 	onlyDuplicates := c.duplicates.lineCount > 0 && tokenDiff == c.duplicates.Counts &&
 		(!hasCost || costDiff.Cmp(c.duplicates.amount(worst)) == 0)
 	switch {
-	case c.isNonModel:
+	case c.isNonModelCharge:
 		return OnlyInCost
 	case otherCurrencies:
 		return Currency

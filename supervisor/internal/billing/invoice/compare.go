@@ -70,7 +70,7 @@ func Compare(files []*File, rows []LedgerRow, now time.Time) *Result {
 	models := groupByModel(files, rows)
 	matchingTiers, delay := classifyDays(models), 0
 	for _, f := range files {
-		delay = max(delay, f.lateUsageDays)
+		delay = max(delay, f.daysUntilUsageIsFinal)
 	}
 	firstOpenDay := now.UTC().AddDate(0, 0, -delay).Format(time.DateOnly)
 	r := &Result{Files: files, Coverage: tokenCoveragePercent(models)}
@@ -122,10 +122,10 @@ func compareFindings(a, b Finding) int {
 
 // classifyDays sets the verdict of every day of the models. It returns the service tiers that occur
 // on matching days, and includes "" if any day matches.
-func classifyDays(models map[string]*modelDays) map[string]bool {
+func classifyDays(models map[string]*modelDailyComparisons) map[string]bool {
 	matchingTiers := map[string]bool{}
 	for _, m := range models {
-		m.markShiftedDays()
+		m.markDaysWithOffsettingDifferences()
 		for _, c := range m.comparisonsByDay {
 			c.verdict = cmp.Or(c.verdict, c.classify())
 			if c.verdict.OK() {
@@ -139,15 +139,15 @@ func classifyDays(models map[string]*modelDays) map[string]bool {
 	return matchingTiers
 }
 
-// modelDays holds the daily comparisons of a model, or of a charge that is not for a model.
-type modelDays struct {
+// modelDailyComparisons holds the daily comparisons of a model, or of a charge that is not for a model.
+type modelDailyComparisons struct {
 	name             string
 	comparisonsByDay map[string]*comparison
 }
 
 // groupByModel groups the invoice lines and ledger rows by model and day.
-func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
-	models, keys := map[string]*modelDays{}, map[string]string{}
+func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDailyComparisons {
+	models, keys := map[string]*modelDailyComparisons{}, map[string]string{}
 	comparisonFor := func(name, item, day string) *comparison {
 		key, ok := keys[name]
 		if !ok {
@@ -158,7 +158,7 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
 			name, key = item, "\x00"+item // The NUL keeps it distinct from every model key.
 		}
 		if models[key] == nil {
-			models[key] = &modelDays{name: name, comparisonsByDay: map[string]*comparison{}}
+			models[key] = &modelDailyComparisons{name: name, comparisonsByDay: map[string]*comparison{}}
 		}
 		if models[key].comparisonsByDay[day] == nil {
 			models[key].comparisonsByDay[day] = new(comparison)
@@ -186,9 +186,9 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
 	return models
 }
 
-// markShiftedDays gives the verdict Clock to each run of consecutive days whose token differences add up to
+// markDaysWithOffsettingDifferences gives the verdict Clock to each run of consecutive days whose token differences add up to
 // zero in every token category. The invoice and the ledger then only disagree about the day of some requests.
-func (m *modelDays) markShiftedDays() {
+func (m *modelDailyComparisons) markDaysWithOffsettingDifferences() {
 	days := slices.Sorted(maps.Keys(m.comparisonsByDay))
 	for i := 0; i < len(days); i++ {
 		sum, last := Counts{}, i
@@ -218,7 +218,7 @@ func nextDay(day string) string {
 }
 
 // tokenCoveragePercent returns the percentage of the invoiced tokens that is in the ledger, or "" if there are none.
-func tokenCoveragePercent(models map[string]*modelDays) string {
+func tokenCoveragePercent(models map[string]*modelDailyComparisons) string {
 	var have, all int64
 	for _, m := range models {
 		for _, c := range m.comparisonsByDay {

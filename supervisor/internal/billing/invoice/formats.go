@@ -39,15 +39,15 @@ type Line struct {
 	IsDuplicate bool     // an identical row occurs earlier in the file
 
 	credit         *big.Rat // credits that the provider grants in addition to Cost
-	isOtherService bool     // the line belongs to a cloud service that has no models
+	isNonAIService bool     // the line belongs to a cloud service that has no models
 }
 
 // fileFormat describes one type of file that a provider exports.
 type fileFormat struct {
-	name            string
-	requiredColumns []string // a file that has all these columns is of this format
-	lateUsageDays   int      // number of days during which the provider may still add usage to a day
-	parse           func(*row) (Line, error)
+	name                  string
+	requiredColumns       []string // a file that has all these columns is of this format
+	daysUntilUsageIsFinal int      // number of days during which the provider may still add usage to a day
+	parse                 func(*row) (Line, error)
 }
 
 // fileFormats lists the supported formats in the order in which they are tried. The column names come
@@ -59,19 +59,19 @@ var fileFormats = [...]fileFormat{
 	{"Anthropic's usage report", []string{"starting_at", "model", "uncached_input_tokens"}, 1, parseAnthropicUsage},
 	{"Anthropic's costs", []string{"usage_date_utc", "token_type", "cost_usd"}, 2, parseAnthropicCosts},
 	{"Anthropic's cost report", []string{"starting_at", "amount", "cost_type"}, 2, parseAnthropicCostReport},
-	{"FOCUS of Azure, AWS and Google", []string{"ChargePeriodStart", "BilledCost", "ConsumedQuantity"}, 2, cloudColumns{
+	{"FOCUS of Azure, AWS and Google", []string{"ChargePeriodStart", "BilledCost", "ConsumedQuantity"}, 2, cloudBillingColumns{
 		day: "ChargePeriodStart", cost: "BilledCost", currency: "BillingCurrency", category: "ChargeCategory", region: "RegionId",
 		services: []string{"ServiceName", "ServiceCategory"},
 		meters:   []string{"x_SkuMeterName", "x_UsageType", "SkuMeter", "ChargeDescription"},
 		quantity: "ConsumedQuantity", units: []string{"ConsumedUnit", "PricingUnit"},
 	}.parse},
-	{"AWS's cost and usage report", []string{"line_item_usage_type", "line_item_usage_amount", "line_item_unblended_cost"}, 2, cloudColumns{
+	{"AWS's cost and usage report", []string{"line_item_usage_type", "line_item_usage_amount", "line_item_unblended_cost"}, 2, cloudBillingColumns{
 		day: "line_item_usage_start_date", cost: "line_item_unblended_cost", currency: "line_item_currency_code",
 		category: "line_item_line_item_type", region: "product_region_code",
 		services: []string{"line_item_product_code", "product_product_name"}, meters: []string{"line_item_usage_type"},
 		quantity: "line_item_usage_amount", units: []string{"pricing_unit"},
 	}.parse},
-	{"Google's billing export", []string{"usage_start_time", "sku.description", "usage.amount", "cost"}, 5, cloudColumns{
+	{"Google's billing export", []string{"usage_start_time", "sku.description", "usage.amount", "cost"}, 5, cloudBillingColumns{
 		day: "usage_start_time", cost: "cost", currency: "currency", category: "cost_type", region: "location.region",
 		services: []string{"service.description"}, meters: []string{"sku.description"},
 		quantity: "usage.amount", units: []string{"usage.unit"},
@@ -169,10 +169,10 @@ func (r *row) serviceTier(columns ...string) string {
 	return strings.Join(parts, " ")
 }
 
-// cloudColumns names the columns of a cloud vendor's billing export. Such an export describes each charge in
+// cloudBillingColumns names the columns of a cloud vendor's billing export. Such an export describes each charge in
 // free text, called a meter, such as "gpt 4o 0513 Inp glbl Tokens", "USE1-Claude4.5Sonnet-input-tokens" or
 // "Gemini 2.5 Flash GA Text Input - Predictions".
-type cloudColumns struct {
+type cloudBillingColumns struct {
 	day, cost, currency, category, region string
 	services, meters                      []string
 	quantity                              string
@@ -188,7 +188,7 @@ var (
 
 // parse converts a row to a Line. Taxes, credits and charges that are not counted in tokens become
 // items without a model.
-func (c cloudColumns) parse(r *row) (l Line, err error) {
+func (c cloudBillingColumns) parse(r *row) (l Line, err error) {
 	l.Day = r.day(c.day)
 	r.setCost(&l, r.text(c.currency), c.cost)
 	for i := 0; ; i++ { // Only Google lists credits within a row.
@@ -209,7 +209,7 @@ func (c cloudColumns) parse(r *row) (l Line, err error) {
 	if !hasMeter || !isUsage || !countsTokens {
 		isModelService := func(column string) bool { return modelServicePattern.MatchString(r.text(column)) }
 		l.Item = strings.TrimSpace(category + " " + meter)
-		l.isOtherService = !modelServicePattern.MatchString(meter) && !slices.ContainsFunc(c.services, isModelService)
+		l.isNonAIService = !modelServicePattern.MatchString(meter) && !slices.ContainsFunc(c.services, isModelService)
 		return l, nil
 	}
 	l.Model, l.HasTokens = meter, true

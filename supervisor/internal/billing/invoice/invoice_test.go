@@ -207,8 +207,8 @@ const (
 	withTiers              // the file has service tiers
 )
 
-// formatContents lists the data that each file format contains.
-var formatContents = map[string]int{
+// capabilitiesByFormat lists the data that each file format contains.
+var capabilitiesByFormat = map[string]int{
 	"OpenAI's activity": withTokens, "OpenAI's costs": withTokens | withCosts, "Anthropic's usage": withTokens,
 	"Anthropic's costs": withCosts, "FOCUS": withTokens | withCosts,
 	"OpenAI's usage API": withTokens, "OpenAI's costs API": withCosts,
@@ -218,7 +218,7 @@ var formatContents = map[string]int{
 
 // In every format that has the necessary data, a difference on one day of one model yields a finding
 // with the right verdict and day, and no other finding.
-func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
+func TestInvoiceMismatchesAreClassifiedInEveryProviderFileFormat(t *testing.T) {
 	t.Parallel()
 	const model, day = "gpt-4o-2024-08-06", "2026-11-12"
 	more := func(n int64) func(*dailyCharge, *LedgerRow) {
@@ -254,7 +254,7 @@ func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 		{Currency, func(_ *dailyCharge, r *LedgerRow) { r.Currency = "EUR" }, withTokens | withCosts},
 	} {
 		for name, export := range exporters {
-			if formatContents[name]&tt.needs != tt.needs {
+			if capabilitiesByFormat[name]&tt.needs != tt.needs {
 				continue
 			}
 			if testing.Short() && tt.want != Matched && name != "AWS's CUR" && name != "OpenAI's costs" {
@@ -304,7 +304,7 @@ func checkOnlyDifference(t *testing.T, format string, findings []Finding, verdic
 	}
 }
 
-func TestDifferencesAcrossDaysAndFilesAreClassified(t *testing.T) {
+func TestInvoiceMismatchesSpanningDaysOrFilesAreClassified(t *testing.T) {
 	t.Parallel()
 	verdicts := func(all []Finding) (out []string) {
 		for _, f := range all {
@@ -427,7 +427,7 @@ func TestCurrenciesAreNeverMixed(t *testing.T) {
 	}
 }
 
-func TestModelKeyUnifiesSpellingsOfOneModel(t *testing.T) {
+func TestSpellingsOfOneModelNormalizeToTheSameName(t *testing.T) {
 	t.Parallel()
 	groups := [][]string{
 		{"claude-sonnet-4-5-20250929", "Claude Sonnet 4.5", "us.anthropic.claude-sonnet-4-5-20250929-v1:0",

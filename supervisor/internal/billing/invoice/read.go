@@ -30,7 +30,7 @@ type File struct {
 	Skipped     int                       `json:"left_out"`
 	SkippedCost map[string]bulkhead.Total `json:"left_out_cost"` // cost of the ignored lines, by currency
 
-	lateUsageDays int // number of days during which the provider may still add usage to a day
+	daysUntilUsageIsFinal int // number of days during which the provider may still add usage to a day
 }
 
 const maxFileBytes = 256 << 20 // size limit for a provider's file
@@ -74,12 +74,12 @@ func (f *File) addRow(r *row, seen map[[sha256.Size]byte]bool) error {
 		}
 		return errors.New("unknown file format; the supported formats are " + strings.Join(known, ", "))
 	}
-	f.Kind, f.lateUsageDays = fileFormats[at].name, max(f.lateUsageDays, fileFormats[at].lateUsageDays)
+	f.Kind, f.daysUntilUsageIsFinal = fileFormats[at].name, max(f.daysUntilUsageIsFinal, fileFormats[at].daysUntilUsageIsFinal)
 	l, err := fileFormats[at].parse(r)
 	if err = errors.Join(r.err, err); err != nil {
 		return err
 	}
-	if l.isOtherService {
+	if l.isNonAIService {
 		f.Skipped++
 		if l.Cost != nil {
 			f.SkippedCost[l.Currency] = f.SkippedCost[l.Currency].Plus(*toTotal(l.Cost))

@@ -95,7 +95,7 @@ func (s dateOffset) addTo(day string) string {
 // dateRange is the range of days that a query covers in one time zone.
 type dateRange struct {
 	firstDay, lastDay  string     // inclusive bounds as YYYY-MM-DD; empty means unbounded
-	offset             dateOffset // distance to the comparison period
+	comparisonOffset   dateOffset // distance to the comparison period
 	today, currentHour string     // the current day (YYYY-MM-DD) and hour (HH)
 }
 
@@ -136,14 +136,14 @@ func (q *Query) dateRange(zone *time.Location) (s dateRange, err error) {
 	}
 
 	s.lastDay = min(last.Format(time.DateOnly), s.today)
-	s.offset = comparisonOffset(q.By)
-	if s.offset != (dateOffset{}) {
+	s.comparisonOffset = comparisonOffset(q.By)
+	if s.comparisonOffset != (dateOffset{}) {
 		return s, nil
 	}
 	if q.From == "" {
 		return s, invalidQueryError("from", "is required for a comparison with the previous period")
 	}
-	s.offset = rangeLength(first, last)
+	s.comparisonOffset = rangeLength(first, last)
 	return s, nil
 }
 

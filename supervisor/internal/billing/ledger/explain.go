@@ -22,7 +22,7 @@ type CostDriver struct {
 }
 
 // Indexes into causeLabels. The causes between causeModels and causePrices need no name, because
-// they follow the order of Row.substitutionSteps.
+// they follow the order of Row.costsAfterEachFactorChange.
 const (
 	causeRequests = 0
 	causeModels   = 1
@@ -68,25 +68,25 @@ func (l *Ledger) Explain(q Query) ([]CostDriver, error) {
 // projectCurrency identifies a project's costs in one currency.
 type projectCurrency struct{ tenant, project, currency string }
 
-// requestShift summarizes how a project's requests moved between its models.
-type requestShift struct {
+// modelTrafficShift summarizes how a project's requests moved between its models.
+type modelTrafficShift struct {
 	requestsGained, requestsLost int64  // summed over the models with more and with fewer requests than before
 	topGainingModel              string // the model that gained the most requests
-	topGain                      int64
+	topModelRequestGain          int64
 }
 
-// requestShifts summarizes, for every project, how its requests moved between models since the previous
+// modelTrafficShifts summarizes, for every project, how its requests moved between models since the previous
 // period. rows must be grouped by tenant, project, provider and upstream model.
-func requestShifts(rows []Row) map[projectCurrency]requestShift {
-	shifts := map[projectCurrency]requestShift{}
+func modelTrafficShifts(rows []Row) map[projectCurrency]modelTrafficShift {
+	shifts := map[projectCurrency]modelTrafficShift{}
 	for _, r := range rows {
 		project := projectCurrency{r.Values[0], r.Values[1], r.Currency}
 		shift := shifts[project]
 		change := r.Served - r.Previous.Served
 		shift.requestsGained += max(0, change)
 		shift.requestsLost += max(0, -change)
-		if change > shift.topGain {
-			shift.topGain, shift.topGainingModel = change, r.Values[3]
+		if change > shift.topModelRequestGain {
+			shift.topModelRequestGain, shift.topGainingModel = change, r.Values[3]
 		}
 		shifts[project] = shift
 	}
@@ -103,12 +103,12 @@ func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 	changes := map[driverKey]bulkhead.Total{}
 	add := func(key driverKey, change bulkhead.Total) { changes[key] = changes[key].Plus(change) }
 
-	shifts := requestShifts(rows)
+	shifts := modelTrafficShifts(rows)
 	for _, r := range rows {
 		project := projectCurrency{r.Values[0], r.Values[1], r.Currency}
 		model := r.Values[3]
 		shift := shifts[project]
-		steps := r.substitutionSteps(rates(&r))
+		steps := r.costsAfterEachFactorChange(rates(&r))
 
 		// Split the effect of the request count into a change of model and a change of volume.
 		changedRequests := max(1, shift.requestsGained)
@@ -147,10 +147,10 @@ func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 	return drivers
 }
 
-// substitutionSteps returns the cost of the previous period as one factor after another
+// costsAfterEachFactorChange returns the cost of the previous period as one factor after another
 // takes its current value: request count, prompt length, cache hit rate, response length, non-token
 // units, and prices. The last element is the row's current cost.
-func (r *Row) substitutionSteps(rates *bulkhead.Rates) (costs [6]bulkhead.Total) {
+func (r *Row) costsAfterEachFactorChange(rates *bulkhead.Rates) (costs [6]bulkhead.Total) {
 	previous := r.Previous
 	for i := range costs {
 		costs[i] = r.Cost

@@ -41,7 +41,7 @@ func (u modelUsage) totals() *receipt.Totals {
 	return r
 }
 
-func TestExplainAttributesSingleChangeToItsCause(t *testing.T) {
+func TestCostExplanationNamesTheOneFactorThatChanged(t *testing.T) {
 	chat := bulkhead.Usage{Input: 80, CacheRead: 20, Output: 50}
 	for name, c := range map[string]struct {
 		before, now []modelUsage

@@ -145,7 +145,7 @@ func ledgerTotal(t *testing.T, l *Ledger) Row {
 	return rows[0]
 }
 
-func TestRepeatedBatchIsCommittedOnce(t *testing.T) {
+func TestRepeatedUsageBatchIsCountedOnce(t *testing.T) {
 	c := newCluster(t, "acme")
 	l, w := NewLedger(c), c.startWorker(t, "acme")
 	first, second := w.signBatch(t, keepDefaultReceipt, keepDefaultReceipt), w.signBatch(t, keepDefaultReceipt)
@@ -208,7 +208,7 @@ func TestCommitStopsWhenContextEnds(t *testing.T) {
 	})
 }
 
-func TestForgedBatchesAreRejected(t *testing.T) {
+func TestForgedUsageBatchesAreRejected(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	l := NewLedger(c)
 	w, other := c.startWorker(t, "acme"), c.startWorker(t, "globex")
@@ -397,7 +397,7 @@ func TestReportRejectsInvalidQueries(t *testing.T) {
 	}
 }
 
-func TestBatchesAreRateLimited(t *testing.T) {
+func TestUsageBatchCommitsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acme")
 		l, w := NewLedger(c), c.startWorker(t, "acme")
@@ -407,8 +407,8 @@ func TestBatchesAreRateLimited(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := c.proposalCount - before; n != 5*batchBytesPerSecond/minBatchBytes {
-			t.Errorf("%d batches in 5 s, want %d", n, 5*batchBytesPerSecond/minBatchBytes)
+		if n := c.proposalCount - before; n != 5*batchBytesPerSecond/minRateLimitedBatchBytes {
+			t.Errorf("%d batches in 5 s, want %d", n, 5*batchBytesPerSecond/minRateLimitedBatchBytes)
 		}
 	})
 }

@@ -130,9 +130,9 @@ type rowFilter struct {
 
 // zoneCalendar caches the date calculations that are common to all tenants of a time zone.
 type zoneCalendar struct {
-	days        dateRange
-	zone        *time.Location
-	shiftedDays map[string]string // caches the day of the report that each day of the comparison period maps to
+	days                     dateRange
+	zone                     *time.Location
+	reportDayByComparisonDay map[string]string // caches the day of the report that each day of the comparison period maps to
 }
 
 // newRowFilter returns a filter for q, which must be normalized.
@@ -149,7 +149,7 @@ func (f *rowFilter) calendarFor(tenant string) *zoneCalendar {
 	if c := f.calendarsByZone[zoneName]; c != nil {
 		return c
 	}
-	c := &zoneCalendar{days: f.utcRange, zone: TimeZone(f.view, bulkhead.TenantID(tenant)), shiftedDays: map[string]string{}}
+	c := &zoneCalendar{days: f.utcRange, zone: TimeZone(f.view, bulkhead.TenantID(tenant)), reportDayByComparisonDay: map[string]string{}}
 	if !f.query.UTC {
 		c.days, _ = f.query.dateRange(c.zone)
 	}
@@ -176,10 +176,10 @@ func (f *rowFilter) visit(r *state.UsageRow) {
 		return
 	}
 
-	if c.shiftedDays[r.Day] == "" {
-		c.shiftedDays[r.Day] = c.days.offset.addTo(r.Day)
+	if c.reportDayByComparisonDay[r.Day] == "" {
+		c.reportDayByComparisonDay[r.Day] = c.days.comparisonOffset.addTo(r.Day)
 	}
-	r.Day = c.shiftedDays[r.Day]
+	r.Day = c.reportDayByComparisonDay[r.Day]
 	isLaterToday := r.Day == c.days.today && r.Hour > c.days.currentHour
 	if c.days.contains(r.Day) && !isLaterToday {
 		f.emit(r, true)
@@ -204,8 +204,8 @@ func zoneNames(view *state.View, only bulkhead.TenantID) map[string]string {
 // The range is in UTC, so the check allows for tenants whose date differs by a day.
 func (s *dateRange) mayOverlap(c *command.ArchiveUsage) bool {
 	last := c.Last
-	if s.offset != (dateOffset{}) {
-		last = s.offset.addTo(last)
+	if s.comparisonOffset != (dateOffset{}) {
+		last = s.comparisonOffset.addTo(last)
 	}
 	return c.Moved && (s.firstDay == "" || last >= dateOffset{days: -1}.addTo(s.firstDay)) && (s.lastDay == "" || c.First <= s.lastDay)
 }

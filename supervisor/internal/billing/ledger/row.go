@@ -78,7 +78,7 @@ var measures = append([]measure{
 	{"retried", func(f *receipt.Totals) any { return &f.Retried }},
 	{"estimated_tokens", func(f *receipt.Totals) any { return &f.Estimated }},
 	{"suspect", func(f *receipt.Totals) any { return &f.Suspect }},
-}, remainingClassMeasures()...)
+}, remainingUsageClassColumns()...)
 
 // measures returns the row's measures, including the comparison columns if it has them.
 func (r *Row) measures() []measure {
@@ -88,9 +88,9 @@ func (r *Row) measures() []measure {
 	return append(slices.Clip(measures), measure{name: "cost_before"}, measure{name: "owner"})
 }
 
-// remainingClassMeasures returns a report column for each class of billable units (token types, images and so
+// remainingUsageClassColumns returns a report column for each class of billable units (token types, images and so
 // on) that the variable measures does not list explicitly.
-func remainingClassMeasures() (out []measure) {
+func remainingUsageClassColumns() (out []measure) {
 	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
 		name := c.Name()
 		if c.Kind() != bulkhead.NonTokenUnits {

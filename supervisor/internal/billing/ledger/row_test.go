@@ -11,7 +11,7 @@ import (
 )
 
 // Every numeric field of a usage row must show in a report row, and survive the merging of rows.
-func TestEveryMeasureAppearsInReport(t *testing.T) {
+func TestEveryNumericUsageFieldAppearsInReport(t *testing.T) {
 	t.Parallel()
 	var empty Row
 	var try func(v reflect.Value, path string, u *state.UsageRow)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	maxBundleReceipts       = 1 << 15 // maximum number of receipts per archive file, about 5 MB
-	replicationPollInterval = time.Second
+	maxReceiptsPerArchiveFile = 1 << 15 // maximum number of receipts per archive file, about 5 MB
+	replicationPollInterval   = time.Second
 )
 
 // Archive moves committed receipts from a tenant's journal into files that are replicated to every
@@ -46,7 +46,7 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 		}
 
 		if next.First < t.TreeSize {
-			next.Count = state.LargestSubtree(next.First, min(t.TreeSize-next.First, maxBundleReceipts))
+			next.Count = state.LargestSubtree(next.First, min(t.TreeSize-next.First, maxReceiptsPerArchiveFile))
 		}
 		quotaErr := view.CheckArchive(id, next.Count)
 		if quotaErr != nil {

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// leafReader reads the leaves of a tenant's Merkle tree of receipts, first from the archive files and
+// merkleLeafReader reads the leaves of a tenant's Merkle tree of receipts, first from the archive files and
 // then from the journal. It implements tlog.HashReader.
-type leafReader struct {
+type merkleLeafReader struct {
 	ctx       context.Context
 	fetch     LeafFetcher
 	files     archive.BlobStore
@@ -36,7 +36,7 @@ var errStopIteration = errors.New("stop iteration")
 
 // forEach calls fn for the Merkle tree leaves in each archive file for which wanted returns true, and then for
 // the leaves that are still in the tenant's journal.
-func (l *leafReader) forEach(request bulkhead.RequestID, wanted func(a *command.ArchiveReceipts) bool, fn leafFunc) error {
+func (l *merkleLeafReader) forEach(request bulkhead.RequestID, wanted func(a *command.ArchiveReceipts) bool, fn leafFunc) error {
 	first, after := uint64(0), uint64(0)
 	for i := range l.archived {
 		a := &l.archived[i]
@@ -51,7 +51,7 @@ func (l *leafReader) forEach(request bulkhead.RequestID, wanted func(a *command.
 	return l.readFromWorker(q, nil, first, l.leafCount, fn)
 }
 
-func (l *leafReader) readFile(request bulkhead.RequestID, a *command.ArchiveReceipts, fn leafFunc) error {
+func (l *merkleLeafReader) readFile(request bulkhead.RequestID, a *command.ArchiveReceipts, fn leafFunc) error {
 	if a.File == "" {
 		return errReceiptsMissing
 	}
@@ -68,7 +68,7 @@ var errReceiptsMissing = bulkhead.NewError(bulkhead.CodeReceiptsMissing,
 	"These receipts were deleted from the journal before they were archived.")
 
 // readFromWorker fetches the leaves in the index range [first, end) from the worker and passes them to fn.
-func (l *leafReader) readFromWorker(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {
+func (l *merkleLeafReader) readFromWorker(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {
 	resp, err := l.fetch(l.ctx, q, body)
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (l *leafReader) readFromWorker(q url.Values, body io.Reader, first, end uin
 
 // findReceipt returns the final billing record (receipt) of a request, and its index in the tenant's Merkle
 // tree.
-func (l *leafReader) findReceipt(request bulkhead.RequestID) (r *receipt.Receipt, index uint64, err error) {
+func (l *merkleLeafReader) findReceipt(request bulkhead.RequestID) (r *receipt.Receipt, index uint64, err error) {
 	startedAt := request.Time().UnixMilli()
 	mayContain := func(a *command.ArchiveReceipts) bool { return a.Until >= startedAt }
 	err = l.forEach(request, mayContain, func(i uint64, _ receipt.Hash, canonical []byte) error {
@@ -118,7 +118,7 @@ func (l *leafReader) findReceipt(request bulkhead.RequestID) (r *receipt.Receipt
 }
 
 // ReadHashes implements tlog.HashReader.
-func (l *leafReader) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
+func (l *merkleLeafReader) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	type subtree struct {
 		first, count uint64
 		tree         receipt.Frontier

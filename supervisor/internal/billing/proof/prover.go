@@ -47,7 +47,7 @@ func (p *Prover) Prove(
 	if !ok {
 		return nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no such tenant.")
 	}
-	reader := &leafReader{ctx: ctx, fetch: fetch, files: p.Files,
+	reader := &merkleLeafReader{ctx: ctx, fetch: fetch, files: p.Files,
 		archived: view.ReceiptArchives(tenant), leafCount: t.TreeSize, lastSeq: t.AppliedSeq}
 	r, index, err := reader.findReceipt(request)
 	if err != nil {
@@ -58,7 +58,7 @@ func (p *Prover) Prove(
 		const message = "The tenant's worker returned a receipt that is invalid or belongs to another tenant."
 		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, message).WithCause(err)
 	}
-	size, root, err := p.statementTree(r, index)
+	size, root, err := p.merkleTreeOfCoveringStatement(r, index)
 	if err != nil {
 		return nil, err
 	}
@@ -79,9 +79,9 @@ func (p *Prover) Prove(
 	return newProof(r, index, path, signed), nil
 }
 
-// statementTree returns the tree size and root of the first statement that covers the receipt at
+// merkleTreeOfCoveringStatement returns the tree size and root of the first statement that covers the receipt at
 // index. The size is 0 if there is no such statement yet.
-func (p *Prover) statementTree(r *receipt.Receipt, index uint64) (size uint64, root receipt.Hash, err error) {
+func (p *Prover) merkleTreeOfCoveringStatement(r *receipt.Receipt, index uint64) (size uint64, root receipt.Hash, err error) {
 	month, err := time.Parse(time.DateOnly, r.Day[:len("2006-01")]+"-01")
 	for ; err == nil && month.Before(time.Now()); month = month.AddDate(0, 1, 0) {
 		signed, err := p.Statements.Statement(r.Tenant, month.Format("2006-01"))

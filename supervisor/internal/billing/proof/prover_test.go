@@ -104,7 +104,7 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func TestReceiptsAreReleasedOnlyAfterReplication(t *testing.T) {
+func TestWorkerMayDeleteReceiptsOnlyAfterTheirArchiveIsReplicated(t *testing.T) {
 	f := admintest.New(t, nil)
 	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
 		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}

@@ -88,7 +88,7 @@ func TestAdmissionSlotIsReleasedAfterTimeout(t *testing.T) {
 
 // A tenant's concurrency limit drops to AdmissionSlots when a second tenant sends a request, and rises again
 // after contentionWindow.
-func TestAdmissionLimitDropsUnderContention(t *testing.T) {
+func TestTenantConcurrencyLimitDropsWhileOtherTenantsAreActive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := TenantLimits{}.withDefaults()
 		var c contentionTracker

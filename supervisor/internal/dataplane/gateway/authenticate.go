@@ -102,7 +102,7 @@ func (x *exchange) identityExpired(identity *Identity) bool {
 func (x *exchange) recordAuthFailure(err *bulkhead.Error) *bulkhead.Error {
 	x.g.cfg.OnAuthFailure(x.clientAddr)
 	if x.g.ipLimiter.recordFailure(x.clientAddr, time.Now()) {
-		x.g.metrics.authLimited.Inc()
+		x.g.metrics.authRateLimited.Inc()
 		return errAuthRateLimited
 	}
 	return err

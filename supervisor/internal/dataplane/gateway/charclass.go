@@ -4,14 +4,14 @@ package gateway
 type charClass uint8
 
 const (
-	classToken  charClass = 1 << iota // RFC 9110 tchar: methods and header names
-	classValue                        // header values: visible ASCII, space, tab, 0x80-0xff; no other control byte
-	classTarget                       // request target except '%': RFC 3986 without '#', plus [ ] which SDKs send in queries
-	classHost                         // Host: names, addresses and ports
-	classHex                          // hexadecimal digits
-	classID                           // characters allowed in a resource ID within a URL path
-	classTag                          // printable ASCII: tag values and forwarded header values
-	classBase64                       // base64url without padding
+	charClassHTTPToken      charClass = 1 << iota // RFC 9110 tchar: methods and header names
+	charClassHeaderValue                          // header values: visible ASCII, space, tab, 0x80-0xff; no other control byte
+	charClassRequestTarget                        // request target except '%': RFC 3986 without '#', plus [ ] which SDKs send in queries
+	charClassHost                                 // Host: names, addresses and ports
+	charClassHex                                  // hexadecimal digits
+	charClassResourceID                           // characters allowed in a resource ID within a URL path
+	charClassPrintableASCII                       // printable ASCII: tag values and forwarded header values
+	charClassBase64URL                            // base64url without padding
 )
 
 // classesByByte maps each byte to its classes. It is read-only.
@@ -29,14 +29,14 @@ func makeClasses() (t [256]charClass) {
 				t[c] |= k
 			}
 		}
-		set(alnum || contains("!#$%&'*+-.^_`|~", b), classToken)
-		set(b == '\t' || printable || b >= 0x80, classValue)
-		set(alnum || contains("-._~!$&'()*+,;=:@/?[]", b), classTarget)
-		set(alnum || contains("-._:[]", b), classHost)
-		set(digit || contains("abcdefABCDEF", b), classHex)
-		set(alnum || contains("-._:/", b), classID)
-		set(printable, classTag)
-		set(alnum || contains("-_", b), classBase64)
+		set(alnum || contains("!#$%&'*+-.^_`|~", b), charClassHTTPToken)
+		set(b == '\t' || printable || b >= 0x80, charClassHeaderValue)
+		set(alnum || contains("-._~!$&'()*+,;=:@/?[]", b), charClassRequestTarget)
+		set(alnum || contains("-._:[]", b), charClassHost)
+		set(digit || contains("abcdefABCDEF", b), charClassHex)
+		set(alnum || contains("-._:/", b), charClassResourceID)
+		set(printable, charClassPrintableASCII)
+		set(alnum || contains("-_", b), charClassBase64URL)
 	}
 	return t
 }

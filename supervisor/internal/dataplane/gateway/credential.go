@@ -47,7 +47,7 @@ func isToken(cred string) bool {
 				return false
 			}
 			part = 0
-		case inClass(cred[i], classBase64):
+		case inClass(cred[i], charClassBase64URL):
 			part++
 		default:
 			return false
@@ -73,7 +73,7 @@ func findCredentials(creds []string, h http.Header) ([]string, *bulkhead.Error) 
 		if v == "" {
 			continue
 		}
-		if len(v) > maxTokenBytes || !allInClass(v, classTag) {
+		if len(v) > maxTokenBytes || !allInClass(v, charClassPrintableASCII) {
 			v = ""
 		}
 		if !slices.Contains(creds, v) {

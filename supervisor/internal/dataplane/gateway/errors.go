@@ -9,7 +9,7 @@ import (
 // Errors with which the gateway rejects requests. They are shared and must not be modified, so
 // that a rejection does not allocate an error and always has the same text.
 var (
-	errAmbiguous            = bulkhead.NewError(bulkhead.CodeAmbiguousRequest, "The request can be read in more than one way.")
+	errAmbiguousRequest     = bulkhead.NewError(bulkhead.CodeAmbiguousRequest, "The request can be read in more than one way.")
 	errMalformed            = bulkhead.NewError(bulkhead.CodeMalformedRequest, "The request is not valid HTTP.")
 	errHeadersTooLarge      = bulkhead.NewError(bulkhead.CodeHeadersTooLarge, "The request headers are too large.")
 	errHeaderTimeout        = bulkhead.NewError(bulkhead.CodeHeaderTimeout, "The request headers did not arrive in time.")
@@ -40,7 +40,7 @@ var (
 		Message: "Too many connections of this tenant are open."}
 	errTooManyBytes = &bulkhead.Error{Kind: bulkhead.RateLimited, Code: bulkhead.CodeTooManyBytesInFlight, RetryAfter: time.Second,
 		Message: "Too many bytes of this tenant are in flight."}
-	errStarting = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
+	errWorkerStarting = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
 		Message: "The tenant's worker is moving or starting, and too many requests wait for it. Try again."}
 	errClusterUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeClusterUnavailable, RetryAfter: time.Second,
 		Message: "The cluster state is not available at the moment."}

@@ -18,16 +18,16 @@ import (
 // workerRequest is a request in the form in which it is sent to the worker. It is kept until
 // the response begins, so that it can be sent again if the worker dies.
 type workerRequest struct {
-	buf         []byte // buffer from the pool
-	prefix      []byte // headers and the initial part of the body; backed by buf if they fit
-	hasMoreBody bool   // a part of the body is still to be read and sent
-	chunked     bool   // the body is sent with chunked encoding
+	buf                 []byte // buffer from the pool
+	headersAndBodyStart []byte // headers and the initial part of the body; backed by buf if they fit
+	hasMoreBody         bool   // a part of the body is still to be read and sent
+	chunked             bool   // the body is sent with chunked encoding
 
 	sentBody        []byte // body bytes that were sent after prefix, kept for a resend
 	buffersReleased bool   // the buffers were released, so the body cannot be sent again
 	// Generation (epoch) of the local worker process that failed to respond; 0 if none did.
-	failedEpoch   bulkhead.Epoch
-	lostConnCount int // number of worker connections that were lost without a response
+	failedWorkerEpoch bulkhead.Epoch
+	lostConnCount     int // number of worker connections that were lost without a response
 }
 
 // forward sends the admitted request to the tenant's worker and the worker's response
@@ -41,7 +41,7 @@ func (x *exchange) forward() {
 	}
 	defer releaseSlot()
 	var out workerRequest
-	defer x.discardRequest(&out)
+	defer x.releaseRequestBuffers(&out)
 	if err = x.prepareRequest(&out); err == nil {
 		err = x.tryOnce(&out, releaseSlot)
 	}
@@ -77,17 +77,17 @@ func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 		return err
 	}
 	if x.tenant.bufferedBytes.Load() > x.g.cfg.TenantLimits.BufferedBytes/2 {
-		x.discardRequest(out) // Free the resend buffer for other requests.
+		x.releaseRequestBuffers(out) // Free the resend buffer for other requests.
 	}
 	resp.buf = x.g.buffers.get(smallBufferBytes)
 	defer resp.close()
 	err = resp.readHeaders(x.w.Header())
 	releaseSlot()
 	if err != nil {
-		out.failedEpoch = conn.epoch
+		out.failedWorkerEpoch = conn.epoch
 		return x.connectionLostError(err)
 	}
-	x.discardRequest(out)
+	x.releaseRequestBuffers(out)
 	x.copyResponse(&resp)
 	reusable = resp.reusable()
 	return nil
@@ -112,7 +112,7 @@ func (x *exchange) prepareRequest(out *workerRequest) error {
 	}
 	b = appendFraming(b, n)
 	if n > maxBufferedBody {
-		out.prefix, out.hasMoreBody = b, true
+		out.headersAndBodyStart, out.hasMoreBody = b, true
 		return nil
 	}
 	end := len(b) + int(n)
@@ -120,7 +120,7 @@ func (x *exchange) prepareRequest(out *workerRequest) error {
 		b = append(make([]byte, 0, end), b...)
 	}
 	b, _, err := x.readBodyInto(b[:len(b):end], len(b))
-	out.prefix = b
+	out.headersAndBodyStart = b
 	return err
 }
 
@@ -137,12 +137,12 @@ func (x *exchange) prepareChunked(out *workerRequest, head []byte) error {
 		return err
 	}
 	if complete {
-		out.prefix = append(appendFraming(head, int64(len(body))), body...)
+		out.headersAndBodyStart = append(appendFraming(head, int64(len(body))), body...)
 		return nil
 	}
-	out.prefix = appendFraming(head, -1)
-	out.prefix = fmt.Appendf(out.prefix, "%x\r\n", len(body))
-	out.prefix = append(append(out.prefix, body...), "\r\n"...)
+	out.headersAndBodyStart = appendFraming(head, -1)
+	out.headersAndBodyStart = fmt.Appendf(out.headersAndBodyStart, "%x\r\n", len(body))
+	out.headersAndBodyStart = append(append(out.headersAndBodyStart, body...), "\r\n"...)
 	out.hasMoreBody, out.chunked = true, true
 	return nil
 }
@@ -159,14 +159,14 @@ func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *w
 	for began := time.Now(); ; {
 		x.tenant.waitingRequests.Add(1)
 		worker, err = x.g.cfg.Workers.Acquire(x.r.Context(), AcquireRequest{
-			Tenant: x.tenant.id, Request: x.id, Rev: x.identity.Rev, Bytes: int64(len(out.prefix) + len(out.sentBody)),
+			Tenant: x.tenant.id, Request: x.id, Rev: x.identity.Rev, Bytes: int64(len(out.headersAndBodyStart) + len(out.sentBody)),
 		})
 		x.tenant.waitingRequests.Add(-1)
 		if err != nil {
 			return nil, nil, nil, x.acquireError(err)
 		}
 		late := time.Since(began) >= workerExitGrace
-		alreadyFailed := out.failedEpoch != 0 && worker.Epoch() == out.failedEpoch
+		alreadyFailed := out.failedWorkerEpoch != 0 && worker.Epoch() == out.failedWorkerEpoch
 		err = errWorkerUnavailable
 		if late || !alreadyFailed {
 			conn, stop, err = x.connectAndSend(worker, out)
@@ -196,7 +196,7 @@ func (x *exchange) connectAndSend(worker Worker, out *workerRequest) (conn *work
 			return nil, nil, errWorkerUnavailable.WithCause(err)
 		}
 		stop := context.AfterFunc(x.r.Context(), func() { conn.Close() })
-		n, err := conn.Write(out.prefix)
+		n, err := conn.Write(out.headersAndBodyStart)
 		if err == nil || n > 0 || conn.epoch == 0 {
 			// A worker may respond and close before it has read everything. If
 			// it is on another node, the bytes may have arrived despite an error.
@@ -332,7 +332,7 @@ func (x *exchange) warn(text string, err error) {
 
 // copyResponse copies the worker's response to the client as it arrives.
 func (x *exchange) copyResponse(resp *workerResponse) {
-	x.limitDiscard()
+	x.limitUnreadBodyDiscard()
 	x.extendWriteDeadline()
 	x.w.WriteHeader(resp.status)
 	x.status = resp.status
@@ -361,16 +361,16 @@ func (x *exchange) copyResponse(resp *workerResponse) {
 			last = now
 			resp.conn.SetDeadline(now.Add(x.g.cfg.TenantLimits.ResponseTimeout))
 		}
-		if err := x.fillBody(resp); err != nil {
+		if err := x.readMoreResponseBody(resp); err != nil {
 			x.endTruncatedResponse(&body, err)
 			return
 		}
 	}
 }
 
-// fillBody reads more of the worker's response. If the small buffer is full, it switches to a
+// readMoreResponseBody reads more of the worker's response. If the small buffer is full, it switches to a
 // larger buffer, provided that the tenant's BufferedBytes allows it.
-func (x *exchange) fillBody(resp *workerResponse) error {
+func (x *exchange) readMoreResponseBody(resp *workerResponse) error {
 	full := resp.writeOffset == len(resp.buf)
 	if full && len(resp.buf) == smallBufferBytes && tryAdd(&x.tenant.bufferedBytes, copyBufferBytes, x.g.cfg.TenantLimits.BufferedBytes) {
 		x.reservedBytes += copyBufferBytes

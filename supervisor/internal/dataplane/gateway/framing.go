@@ -6,15 +6,15 @@ import "github.com/bulkhead-ai/bulkhead"
 type messagePhase uint8
 
 const (
-	inHeaders     messagePhase = iota // in the headers, or between messages
-	inFixedBody                       // in a body with a Content-Length
-	inChunkSize                       // in the hex digits of a chunk size
-	inChunkSizeLF                     // before the LF that ends a chunk size line
-	inChunkData                       // in the data of a chunk
-	inChunkDataCR                     // before the CR that follows chunk data
-	inChunkDataLF                     // before the LF that follows chunk data
-	inLastCR                          // before the CR that ends a chunked body
-	inLastLF                          // before the LF that ends a chunked body
+	inHeaders          messagePhase = iota // in the headers, or between messages
+	inFixedBody                            // in a body with a Content-Length
+	inChunkSize                            // in the hex digits of a chunk size
+	inChunkSizeLF                          // before the LF that ends a chunk size line
+	inChunkData                            // in the data of a chunk
+	inChunkDataCR                          // before the CR that follows chunk data
+	inChunkDataLF                          // before the LF that follows chunk data
+	inChunkedBodyEndCR                     // before the CR that ends a chunked body
+	inChunkedBodyEndLF                     // before the LF that ends a chunked body
 )
 
 // maxChunkDigits is the maximum number of digits of a chunk size, so that the size fits
@@ -88,41 +88,41 @@ func (f *framingParser) skip(available int) int {
 func (f *framingParser) scanChunkByte(c byte) *bulkhead.Error {
 	switch f.phase {
 	case inChunkSize:
-		if inClass(c, classHex) && f.chunkSizeDigits < maxChunkDigits {
+		if inClass(c, charClassHex) && f.chunkSizeDigits < maxChunkDigits {
 			f.chunkSizeDigits++
 			f.remainingBytes = f.remainingBytes<<4 | int64(hexValue(c))
 			return nil
 		}
 		if c != '\r' || f.chunkSizeDigits == 0 {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
 		f.phase = inChunkSizeLF
 	case inChunkSizeLF:
 		if c != '\n' {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
 		f.phase = inChunkData
 		if f.remainingBytes == 0 {
-			f.phase = inLastCR
+			f.phase = inChunkedBodyEndCR
 		}
 	case inChunkDataCR:
 		if c != '\r' {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
 		f.phase = inChunkDataLF
 	case inChunkDataLF:
 		if c != '\n' {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
 		f.phase, f.chunkSizeDigits = inChunkSize, 0
-	case inLastCR:
+	case inChunkedBodyEndCR:
 		if c != '\r' {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
-		f.phase = inLastLF
-	case inLastLF:
+		f.phase = inChunkedBodyEndLF
+	case inChunkedBodyEndLF:
 		if c != '\n' {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
 		f.phase = inHeaders
 	default:

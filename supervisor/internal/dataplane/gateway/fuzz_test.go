@@ -55,13 +55,13 @@ func FuzzStrictConnAgreesWithNetHTTP(f *testing.F) {
 		c := strictConnOver(in, size)
 		out, _ := io.ReadAll(c) // An error means that a body was rejected.
 		if c.rejection != nil {
-			out = bytes.TrimSuffix(out, []byte(rejectedRequest))
+			out = bytes.TrimSuffix(out, []byte(rejectionPlaceholderRequest))
 		}
 		if !bytes.HasPrefix(in, out) {
 			t.Fatalf("output %q is not a prefix of the input", out)
 		}
 		whole := strictConnOver(in, len(in)+1)
-		if again, _ := io.ReadAll(whole); !bytes.Equal(bytes.TrimSuffix(again, []byte(rejectedRequest)), out) || whole.rejection != c.rejection {
+		if again, _ := io.ReadAll(whole); !bytes.Equal(bytes.TrimSuffix(again, []byte(rejectionPlaceholderRequest)), out) || whole.rejection != c.rejection {
 			t.Fatalf("pieces of %d: %q %v; whole: %q %v", size, out, c.rejection, again, whole.rejection)
 		}
 		checkSameFraming(t, out)
@@ -167,7 +167,7 @@ func FuzzFindCredentials(f *testing.F) {
 			delete(sent, cred)
 		}
 		for v := range sent {
-			if len(v) <= maxTokenBytes && allInClass(v, classTag) {
+			if len(v) <= maxTokenBytes && allInClass(v, charClassPrintableASCII) {
 				t.Fatalf("%q is missing", v)
 			}
 		}

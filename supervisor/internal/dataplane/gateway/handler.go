@@ -33,13 +33,13 @@ type exchange struct {
 	path          string // path of the request to the worker
 	reservedBytes int64  // buffer bytes that this request counts against its tenant's limit
 
-	startedAt         time.Time
-	body              bodyReadState
-	deadlineSetAt     time.Time // when the write deadline was last extended
-	status            int       // HTTP status sent to the client; 0 before the response begins
-	traceparent       string    // traceparent of the request's span; "" = none
-	result            requestResult
-	bytesIn, bytesOut int64 // bytes of the request body and of the response body
+	startedAt          time.Time
+	body               bodyReadState
+	writeDeadlineSetAt time.Time // when the write deadline was last extended
+	status             int       // HTTP status sent to the client; 0 before the response begins
+	traceparent        string    // traceparent of the request's span; "" = none
+	result             requestResult
+	bytesIn, bytesOut  int64 // bytes of the request body and of the response body
 }
 
 // ServeHTTP implements http.Handler.
@@ -116,17 +116,17 @@ func (x *exchange) recordResult() {
 // have begun. A rejection for an exceeded limit is delayed; see tenant.delayRejection.
 func (x *exchange) reject(err *bulkhead.Error) {
 	x.setResultFromError(err)
-	delay := x.result == resultRefusedLimit || errors.Is(err, errStarting)
+	delay := x.result == resultRefusedLimit || errors.Is(err, errWorkerStarting)
 	if delay && !x.tenant.delayRejection(x.r.Context()) {
 		x.w.Header().Set("Connection", "close")
 	}
 	if errors.Is(err, errAmbiguousCredentials) {
 		x.w.Header().Set("Connection", "close") // Every ambiguous request closes its connection.
 	}
-	x.limitDiscard()
+	x.limitUnreadBodyDiscard()
 	x.extendWriteDeadline()
 	bodyUnread := !x.body.fullyRead && x.r.Body != http.NoBody
-	if x.http1Conn != nil && (x.r.Method == rejectedMethod || bodyUnread) {
+	if x.http1Conn != nil && (x.r.Method == rejectionPlaceholderMethod || bodyUnread) {
 		x.http1Conn.bodyUnread.Store(true)
 		x.http1Conn.drainBody.Store(x.tenant != nil && x.result == resultBadRequest)
 	}
@@ -157,7 +157,7 @@ func (x *exchange) setResultFromError(err *bulkhead.Error) {
 	case bulkhead.Unavailable:
 		x.result = resultNoWorker
 	case bulkhead.Upstream:
-		x.result = resultUnknown
+		x.result = resultOutcomeUnknown
 	case bulkhead.RequestTimeout:
 		x.result = resultSlowClient
 	case bulkhead.PermissionDenied:
@@ -167,10 +167,10 @@ func (x *exchange) setResultFromError(err *bulkhead.Error) {
 	}
 }
 
-// limitDiscard bounds the time that net/http spends reading the unread rest of a request body.
+// limitUnreadBodyDiscard bounds the time that net/http spends reading the unread rest of a request body.
 // net/http reads it in order to reuse the connection, and a client could send it arbitrarily
 // slowly.
-func (x *exchange) limitDiscard() {
+func (x *exchange) limitUnreadBodyDiscard() {
 	if x.http1Conn == nil || x.r.Body == http.NoBody || x.body.fullyRead || x.http1Conn.messageComplete() {
 		return // HTTP/2 resets the stream instead
 	}
@@ -189,7 +189,7 @@ const (
 // reserved one in-flight request and x.reservedBytes of buffer for the tenant. The caller must
 // return both with releaseCapacity.
 func (x *exchange) admit() *bulkhead.Error {
-	if x.http1Conn != nil && x.r.Method == rejectedMethod {
+	if x.http1Conn != nil && x.r.Method == rejectionPlaceholderMethod {
 		return x.http1Conn.rejection
 	}
 	if x.http1Conn == nil {
@@ -285,10 +285,10 @@ func (x *exchange) releaseCapacity() {
 func (x *exchange) extendWriteDeadline() {
 	now := time.Now()
 	limit := x.g.cfg.TenantLimits.WriteTimeout
-	if now.Sub(x.deadlineSetAt) < limit/4 {
+	if now.Sub(x.writeDeadlineSetAt) < limit/4 {
 		return
 	}
-	x.deadlineSetAt = now
+	x.writeDeadlineSetAt = now
 	if x.http1Conn != nil {
 		x.http1Conn.SetWriteDeadline(now.Add(limit))
 		return

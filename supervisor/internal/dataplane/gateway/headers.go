@@ -79,7 +79,7 @@ func (h *headerScanner) finish() *bulkhead.Error {
 	case !h.hasRequestLine, !h.hasHost && !h.http10: // RFC 9112, section 3.2
 		return errMalformed
 	case h.chunked && (h.hasLength || h.http10):
-		return errAmbiguous
+		return errAmbiguousRequest
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func validateHTTP2Request(r *http.Request) (err *bulkhead.Error) {
 		}
 	}
 	if err == nil && r.Trailer != nil { // net/http moves the Trailer header to r.Trailer.
-		err = errAmbiguous
+		err = errAmbiguousRequest
 	}
 	return err
 }
@@ -122,11 +122,11 @@ func validateHTTP2Request(r *http.Request) (err *bulkhead.Error) {
 // others are for proxies.
 func (h *headerScanner) scanRequestLine(line []byte) *bulkhead.Error {
 	sp := bytes.IndexByte(line, ' ')
-	if sp <= 0 || sp > 16 || !allInClass(line[:sp], classToken) {
+	if sp <= 0 || sp > 16 || !allInClass(line[:sp], charClassHTTPToken) {
 		return errMalformed
 	}
 	switch string(line[:sp]) {
-	case "CONNECT", rejectedMethod:
+	case "CONNECT", rejectionPlaceholderMethod:
 		return errMalformed
 	}
 	rest := line[sp+1:]
@@ -147,11 +147,11 @@ func (h *headerScanner) scanRequestLine(line []byte) *bulkhead.Error {
 func validTarget(t []byte) bool {
 	for i := 0; i < len(t); i++ {
 		if t[i] == '%' {
-			if i+2 >= len(t) || !inClass(t[i+1], classHex) || !inClass(t[i+2], classHex) {
+			if i+2 >= len(t) || !inClass(t[i+1], charClassHex) || !inClass(t[i+2], charClassHex) {
 				return false
 			}
 			i += 2
-		} else if !inClass(t[i], classTarget) {
+		} else if !inClass(t[i], charClassRequestTarget) {
 			return false
 		}
 	}
@@ -160,14 +160,14 @@ func validTarget(t []byte) bool {
 
 func (h *headerScanner) scanHeaderLine(line []byte) *bulkhead.Error {
 	if line[0] == ' ' || line[0] == '\t' {
-		return errAmbiguous // obsolete line folding (RFC 9112, section 5.2)
+		return errAmbiguousRequest // obsolete line folding (RFC 9112, section 5.2)
 	}
 	colon := bytes.IndexByte(line, ':')
-	if colon <= 0 || !allInClass(line[:colon], classToken) {
+	if colon <= 0 || !allInClass(line[:colon], charClassHTTPToken) {
 		return errMalformed // This includes a space before the colon.
 	}
 	value := line[colon+1:]
-	if !allInClass(value, classValue) {
+	if !allInClass(value, charClassHeaderValue) {
 		return errMalformed
 	}
 	// Only headers whose names have these lengths need a check.
@@ -182,7 +182,7 @@ func (h *headerScanner) scanHeaderLine(line []byte) *bulkhead.Error {
 		}
 	case 7:
 		if equalFold(name, "trailer") {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
 	case 14:
 		if equalFold(name, "content-length") {
@@ -191,7 +191,7 @@ func (h *headerScanner) scanHeaderLine(line []byte) *bulkhead.Error {
 	case 17:
 		if equalFold(name, "transfer-encoding") {
 			if h.chunked || !equalFold(trimSpace(value), "chunked") {
-				return errAmbiguous
+				return errAmbiguousRequest
 			}
 			h.chunked = true
 		}
@@ -201,9 +201,9 @@ func (h *headerScanner) scanHeaderLine(line []byte) *bulkhead.Error {
 
 func (h *headerScanner) scanHost(v []byte) *bulkhead.Error {
 	if h.hasHost {
-		return errAmbiguous
+		return errAmbiguousRequest
 	}
-	if len(v) == 0 || len(v) > maxHostBytes || !allInClass(v, classHost) {
+	if len(v) == 0 || len(v) > maxHostBytes || !allInClass(v, charClassHost) {
 		return errMalformed
 	}
 	h.hasHost = true
@@ -213,11 +213,11 @@ func (h *headerScanner) scanHost(v []byte) *bulkhead.Error {
 // scanContentLength stores the Content-Length, which must have 1 to 18 digits to fit an int64.
 func (h *headerScanner) scanContentLength(v []byte) *bulkhead.Error {
 	if h.hasLength || len(v) == 0 || len(v) > 18 {
-		return errAmbiguous
+		return errAmbiguousRequest
 	}
 	for _, c := range v {
 		if c < '0' || c > '9' {
-			return errAmbiguous
+			return errAmbiguousRequest
 		}
 		h.contentLength = h.contentLength*10 + int64(c-'0')
 	}

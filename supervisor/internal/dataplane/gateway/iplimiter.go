@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// maxSources is the maximum number of addresses that ipLimiter tracks.
-const maxSources = 1 << 16
+// maxTrackedAddrs is the maximum number of addresses that ipLimiter tracks.
+const maxTrackedAddrs = 1 << 16
 
 // ipLimiter limits unauthenticated connections and invalid credentials per source address, and
 // the total number of connections. It is safe for concurrent use.
@@ -48,7 +48,7 @@ func sourceAddr(a netip.Addr) netip.Addr {
 func (l *ipLimiter) addConn(a netip.Addr, shared bool) *sourceCounters {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.sourceLocked(sourceAddr(a))
+	s := l.countersForAddrLocked(sourceAddr(a))
 	overAddressLimit := !shared && s.unauthenticatedConns >= l.limits.PerIP
 	if l.totalConns >= l.limits.Connections || overAddressLimit {
 		return nil
@@ -84,7 +84,7 @@ func (l *ipLimiter) removeConn(s *sourceCounters, authenticated bool) {
 func (l *ipLimiter) recordFailure(a netip.Addr, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.sourceLocked(sourceAddr(a))
+	s := l.countersForAddrLocked(sourceAddr(a))
 	if now.Sub(s.windowStart) >= time.Minute {
 		s.windowStart, s.authFailures = now, 0
 	}
@@ -92,11 +92,11 @@ func (l *ipLimiter) recordFailure(a netip.Addr, now time.Time) bool {
 	return s.authFailures > l.limits.FailuresPerMin
 }
 
-// sourceLocked returns the entry of an address and creates it if necessary. When the
+// countersForAddrLocked returns the entry of an address and creates it if necessary. When the
 // table is full, new addresses share one entry and so reach their limits sooner.
-func (l *ipLimiter) sourceLocked(a netip.Addr) *sourceCounters {
+func (l *ipLimiter) countersForAddrLocked(a netip.Addr) *sourceCounters {
 	s := l.sources[a]
-	if s == nil && len(l.sources) >= maxSources {
+	if s == nil && len(l.sources) >= maxTrackedAddrs {
 		a = netip.Addr{}
 		s = l.sources[a]
 	}

@@ -67,7 +67,7 @@ func TestInFlightLimitIsEnforcedPerTenant(t *testing.T) {
 }
 
 // Rejections beyond MaxDelayedRejections are sent immediately and close the connection.
-func TestDelayedRejectionsAreLimited(t *testing.T) {
+func TestRejectionsAreSentImmediatelyOnceTooManyAreBeingDelayed(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) {
 		c.TenantLimits.InFlight = 1
 		c.TenantLimits.MaxDelayedRejections = 2
@@ -285,11 +285,11 @@ func TestClientThatStopsReadingIsDisconnected(t *testing.T) {
 
 // Requests that wait for an unavailable worker fill the in-flight limit. The tenant is not at fault, so
 // further requests get 503 instead of 429.
-func TestLimitReachedWithoutWorkerReturns503(t *testing.T) {
-	waits, release := make(chan struct{}, 2*unavailableThreshold), make(chan struct{})
+func TestInFlightLimitReturns503Not429WhileWorkerIsUnavailable(t *testing.T) {
+	waits, release := make(chan struct{}, 2*outageWaitingRequestThreshold), make(chan struct{})
 	gone := bulkhead.NewError(bulkhead.CodeTenantUnavailable, "Try again.")
 	r := newTestGateway(t, func(c *Config) {
-		c.TenantLimits.InFlight = unavailableThreshold
+		c.TenantLimits.InFlight = outageWaitingRequestThreshold
 		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) {
 			waits <- struct{}{}
 			<-release
@@ -297,7 +297,7 @@ func TestLimitReachedWithoutWorkerReturns503(t *testing.T) {
 		})
 	})
 	var held []*clientConn
-	for range unavailableThreshold {
+	for range outageWaitingRequestThreshold {
 		w := r.dial(t)
 		w.send(post("/v1/completions", "{}"))
 		held = append(held, w)
@@ -316,7 +316,7 @@ func TestLimitReachedWithoutWorkerReturns503(t *testing.T) {
 }
 
 // Requests that queued up during a worker outage still fill the limits for a moment afterwards.
-func TestLimitErrorStays503DuringBacklogWindow(t *testing.T) {
+func TestLimitErrorStays503ShortlyAfterWorkerOutage(t *testing.T) {
 	var acme tenant
 	now := time.Now()
 	limitError := func(waiting int64, after time.Duration) *bulkhead.Error {
@@ -328,10 +328,10 @@ func TestLimitErrorStays503DuringBacklogWindow(t *testing.T) {
 		after   time.Duration
 		want    *bulkhead.Error
 	}{
-		{unavailableThreshold - 1, 0, errTooManyInFlight},
-		{unavailableThreshold, 0, errStarting},
-		{0, backlogWindow - 1, errStarting},
-		{0, backlogWindow, errTooManyInFlight},
+		{outageWaitingRequestThreshold - 1, 0, errTooManyInFlight},
+		{outageWaitingRequestThreshold, 0, errWorkerStarting},
+		{0, postOutageBacklogWindow - 1, errWorkerStarting},
+		{0, postOutageBacklogWindow, errTooManyInFlight},
 	} {
 		if got := limitError(c.waiting, c.after); got != c.want {
 			t.Errorf("%d wait, %v later: %v, want %v", c.waiting, c.after, got, c.want)

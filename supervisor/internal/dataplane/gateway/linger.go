@@ -10,8 +10,8 @@ import (
 // can read the rejection.
 const lingerTime = 500 * time.Millisecond
 
-// lingerBytes is how much of a rejected body is read at most while the connection lingers.
-const lingerBytes = 128 << 20
+// maxLingerDiscardBytes is how much of a rejected body is read at most while the connection lingers.
+const maxLingerDiscardBytes = 128 << 20
 
 // Close implements net.Conn. If the last request was rejected before its body was read,
 // Close first ends the sending direction and lingers. Otherwise the unread bytes would
@@ -38,7 +38,7 @@ func (c *strictConn) linger() {
 		}
 		return
 	}
-	for range lingerBytes / maxDiscardBytes {
+	for range maxLingerDiscardBytes / maxDiscardBytes {
 		c.Conn.SetReadDeadline(time.Now().Add(lingerTime))
 		if _, err := io.CopyN(io.Discard, c.Conn, maxDiscardBytes); err != nil {
 			return // the client has closed the connection, or sends too slowly

@@ -14,15 +14,15 @@ import (
 type requestResult uint8
 
 const (
-	resultCompleted    requestResult = iota // the client got the worker's complete response
-	resultBadRequest                        // the request was malformed or unsupported
-	resultRefusedAuth                       // no valid credential
-	resultRefusedLimit                      // a limit of the tenant was exceeded
-	resultNoWorker                          // the worker was unreachable, so the request was not executed
-	resultUnknown                           // the connection to the worker failed before its response
-	resultTruncated                         // the connection to the worker failed within its response
-	resultCanceled                          // the client disconnected
-	resultSlowClient                        // the client did not send or accept bytes in time
+	resultCompleted      requestResult = iota // the client got the worker's complete response
+	resultBadRequest                          // the request was malformed or unsupported
+	resultRefusedAuth                         // no valid credential
+	resultRefusedLimit                        // a limit of the tenant was exceeded
+	resultNoWorker                            // the worker was unreachable, so the request was not executed
+	resultOutcomeUnknown                      // the connection to the worker failed before its response
+	resultTruncated                           // the connection to the worker failed within its response
+	resultCanceled                            // the client disconnected
+	resultSlowClient                          // the client did not send or accept bytes in time
 	numResults
 )
 
@@ -37,7 +37,7 @@ type metrics struct {
 	requests           *prometheus.CounterVec
 	bytes              *prometheus.CounterVec
 	unauthenticated    [numResults]prometheus.Counter
-	authLimited        prometheus.Counter
+	authRateLimited    prometheus.Counter
 	connectionsRefused prometheus.Counter
 	handshakesFailed   prometheus.Counter
 	workerConns        *atomic.Int64
@@ -61,7 +61,7 @@ func newMetrics(to prometheus.Registerer) *metrics {
 		}, []string{"tenant", "result"}),
 		bytes: reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "body_bytes_total",
 			Help: "Body bytes by tenant and direction."}, []string{"tenant", "direction"}),
-		authLimited:        counter("auth_rate_limited_total", "Requests with an invalid credential that got status 429."),
+		authRateLimited:    counter("auth_rate_limited_total", "Requests with an invalid credential that got status 429."),
 		connectionsRefused: counter("connections_refused_total", "Connections closed by a listener limit before authentication."),
 		handshakesFailed:   counter("tls_handshakes_failed_total", "TLS handshakes that did not complete."),
 		workerConns:        new(atomic.Int64),

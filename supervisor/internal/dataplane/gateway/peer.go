@@ -19,16 +19,16 @@ type connTracker struct {
 	tenant       *tenant // nil until a request is authenticated
 	closed       bool
 	streamResets int       // number of HTTP/2 streams that the client reset before a response
-	windowStart  time.Time // start of the resetWindow that streamResets counts
+	windowStart  time.Time // start of the streamResetWindow that streamResets counts
 }
 
-// resetWindow and resetsPerStream limit rapid resets of HTTP/2 streams. Within
-// resetWindow, a client may reset resetsPerStream times as many streams as a connection
+// streamResetWindow and maxResetsPerAllowedStream limit rapid resets of HTTP/2 streams. Within
+// streamResetWindow, a client may reset maxResetsPerAllowedStream times as many streams as a connection
 // may have at once. net/http alone does not limit resets as long as each stream is
 // handled quickly.
 const (
-	resetWindow     = 10 * time.Second
-	resetsPerStream = 4
+	streamResetWindow         = 10 * time.Second
+	maxResetsPerAllowedStream = 4
 )
 
 // recordReset counts a stream that the client reset. It reports whether the connection must
@@ -36,11 +36,11 @@ const (
 func (p *connTracker) recordReset(streams int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now := time.Now(); now.Sub(p.windowStart) >= resetWindow {
+	if now := time.Now(); now.Sub(p.windowStart) >= streamResetWindow {
 		p.windowStart, p.streamResets = now, 0
 	}
 	p.streamResets++
-	return p.streamResets > resetsPerStream*streams
+	return p.streamResets > maxResetsPerAllowedStream*streams
 }
 
 // assignTenant counts the connection for t instead of its previous tenant. It returns false if t

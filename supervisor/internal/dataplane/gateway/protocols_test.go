@@ -137,7 +137,7 @@ func TestHTTP1AndHTTP2AcceptTheSameRequests(t *testing.T) {
 		"brace in a path":  {get("/v1/models/{a}"), 400, "malformed_request"},
 		"asterisk":         {sampleRequest{"OPTIONS", "*", head(), ""}, 400, "malformed_request"},
 		"long method":      {sampleRequest{"ABCDEFGHIJKLMNOPQ", "/v1/models", head(), ""}, 400, "malformed_request"},
-		"our own marker":   {sampleRequest{rejectedMethod, "/v1/models", head(), ""}, 400, "malformed_request"},
+		"our own marker":   {sampleRequest{rejectionPlaceholderMethod, "/v1/models", head(), ""}, 400, "malformed_request"},
 		"expectation":      {get("/v1/models", "expect", "tea"), 400, "malformed_request"},
 		"trailer":          {get("/v1/models", "trailer", "x-a"), 400, "ambiguous_request"},
 		"two lengths":      {post(chat, "{}", "content-length", "2"), 400, "ambiguous_request"},

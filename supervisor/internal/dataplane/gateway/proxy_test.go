@@ -94,7 +94,7 @@ func TestPerAddressLimitDoesNotApplyToProxy(t *testing.T) {
 	}
 }
 
-func TestProxyHeaderIsRequiredFromAndLimitedToTrustedProxies(t *testing.T) {
+func TestPROXYHeaderIsRequiredFromTrustedProxiesAndRejectedFromOthers(t *testing.T) {
 	t.Parallel()
 	r := newTestGateway(t, func(c *Config) { c.TrustedProxies = loopback })
 	w := r.dial(t)
@@ -143,7 +143,7 @@ func TestHealthChecksNeedNoKey(t *testing.T) {
 	}
 }
 
-func TestConnectionClosesWhenUnavailableOrCredentialsAreAmbiguous(t *testing.T) {
+func TestConnectionClosesIfNodeIsUnavailableOrAuthHeaderIsRepeated(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		available, closed bool

@@ -66,7 +66,7 @@ func (unwritableConn) Write([]byte) (int, error) { return 0, errSessionBroken }
 
 // Bytes may have reached another node even if Write reports none, so each failure counts as a try
 // with an unknown outcome.
-func TestFailedRemoteWriteHasUnknownOutcome(t *testing.T) {
+func TestFailedWriteToRemoteWorkerCountsAsPossiblyExecuted(t *testing.T) {
 	var calls atomic.Int64
 	var r *testGateway
 	r = newTestGateway(t, func(c *Config) {

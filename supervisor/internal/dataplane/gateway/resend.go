@@ -23,7 +23,7 @@ func (x *exchange) prepareResend(out *workerRequest, err error) bool {
 	if out.lostConnCount == maxTries || errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	if out.failedEpoch == 0 { // Give the remote node time to notice that its worker has died.
+	if out.failedWorkerEpoch == 0 { // Give the remote node time to notice that its worker has died.
 		select {
 		case <-x.r.Context().Done():
 		case <-time.After(workerExitGrace / 10):
@@ -33,18 +33,18 @@ func (x *exchange) prepareResend(out *workerRequest, err error) bool {
 		return false
 	}
 	if out.buffersReleased || out.lostConnCount == maxTries-1 {
-		x.discardRequest(out)
+		x.releaseRequestBuffers(out)
 		b, rejection := x.appendHeaders(nil)
 		if rejection != nil {
 			return false
 		}
-		out.prefix, out.hasMoreBody = appendFraming(b, 0), false
+		out.headersAndBodyStart, out.hasMoreBody = appendFraming(b, 0), false
 	}
 	// Mark the request as resent by renaming its metadata header in place. Both names have the
 	// same length, and client headers with these names are never forwarded.
 	name := []byte("\r\n" + control.HeaderRequest + ":")
-	if i := bytes.Index(out.prefix, name); i >= 0 {
-		copy(out.prefix[i:], "\r\n"+control.HeaderRetried)
+	if i := bytes.Index(out.headersAndBodyStart, name); i >= 0 {
+		copy(out.headersAndBodyStart[i:], "\r\n"+control.HeaderRetried)
 	}
 	return true
 }
@@ -62,19 +62,19 @@ func (x *exchange) bufferForResend(out *workerRequest, piece []byte) {
 	n := int64(len(piece))
 	fits := int64(len(out.sentBody))+n <= maxResendBytes && x.r.ContentLength <= maxResendBytes
 	if !fits || !tryAdd(&x.tenant.bufferedBytes, n, x.g.cfg.TenantLimits.BufferedBytes/2) {
-		x.discardRequest(out)
+		x.releaseRequestBuffers(out)
 		return
 	}
 	x.reservedBytes += n
 	out.sentBody = append(out.sentBody, piece...)
 }
 
-// discardRequest releases the buffers of out. Afterwards its body cannot be sent again.
-func (x *exchange) discardRequest(out *workerRequest) {
+// releaseRequestBuffers releases the buffers of out. Afterwards its body cannot be sent again.
+func (x *exchange) releaseRequestBuffers(out *workerRequest) {
 	x.tenant.bufferedBytes.Add(smallBufferBytes - x.reservedBytes)
 	x.reservedBytes = smallBufferBytes // One small buffer stays reserved for the response.
 	x.g.buffers.put(out.buf)
 	out.buf = nil
-	out.prefix, out.sentBody = nil, nil
+	out.headersAndBodyStart, out.sentBody = nil, nil
 	out.buffersReleased = true
 }

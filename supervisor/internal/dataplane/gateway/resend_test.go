@@ -76,7 +76,7 @@ func TestRequestIsResentIfWorkerDiesBeforeResponding(t *testing.T) {
 }
 
 // The request may have been executed, so the client gets 502 and not a retryable 503.
-func TestOutcomeIsUnknownIfResendFindsNoWorker(t *testing.T) {
+func TestClientGets502IfWorkerDiesAndNoOtherIsAvailable(t *testing.T) {
 	r := newTestGateway(t, nil)
 	r.workers.startRaw("acme", func(_ net.Conn, b *bufio.Reader) {
 		_, _ = http.ReadRequest(b)

@@ -141,7 +141,7 @@ func (resp *workerResponse) parseHeaderBlock(head string, h http.Header) error {
 		line, rest, _ = strings.Cut(rest, "\r\n")
 		name, value, ok := strings.Cut(line, ":")
 		value = strings.Trim(value, " \t")
-		if !ok || name == "" || !allInClass(name, classToken) || !allInClass(value, classValue) {
+		if !ok || name == "" || !allInClass(name, charClassHTTPToken) || !allInClass(value, charClassHeaderValue) {
 			return fmt.Errorf("%w: header line", errBadResponse)
 		}
 		keep, err := resp.applyHeader(textproto.CanonicalMIMEHeaderKey(name), value)

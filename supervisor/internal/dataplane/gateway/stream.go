@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// maxPartialLine is how many bytes of an unfinished line bodyWriter holds back at most.
-const maxPartialLine = 32 << 10
+// maxPartialLineBytes is how many bytes of an unfinished line bodyWriter holds back at most.
+const maxPartialLineBytes = 32 << 10
 
 // bodyWriter writes the response body to the client. In an event stream it holds back
 // an unfinished line, so that fail can end a broken stream with a complete event. If
@@ -20,7 +20,7 @@ type bodyWriter struct {
 
 	partialLine []byte  // the unfinished line
 	lastBytes   [2]byte // last bytes written
-	midLine     bool    // a line longer than maxPartialLine was written in part
+	midLine     bool    // a line longer than maxPartialLineBytes was written in part
 }
 
 func (b *bodyWriter) write(p []byte) {
@@ -38,7 +38,7 @@ func (b *bodyWriter) write(p []byte) {
 		b.midLine = false
 	}
 	b.partialLine = append(b.partialLine, p[i:]...)
-	if len(b.partialLine) > maxPartialLine {
+	if len(b.partialLine) > maxPartialLineBytes {
 		b.writeRaw(b.partialLine)
 		b.partialLine, b.midLine = nil, true
 	}

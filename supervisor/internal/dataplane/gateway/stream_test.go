@@ -204,7 +204,7 @@ func FuzzWorkerResponse(f *testing.F) {
 		}
 		for name, values := range h {
 			for _, v := range values {
-				if !allInClass(name, classToken) || !allInClass(v, classValue) {
+				if !allInClass(name, charClassHTTPToken) || !allInClass(v, charClassHeaderValue) {
 					t.Fatalf("header %q: %q", name, v)
 				}
 			}

@@ -12,16 +12,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// rejectedMethod is the method of the placeholder request that strictConn passes to net/http in
+// rejectionPlaceholderMethod is the method of the placeholder request that strictConn passes to net/http in
 // place of a rejected request. The client therefore gets the error in order, after the responses
 // to its earlier requests. Clients cannot send this method, because scanRequestLine rejects it.
-const rejectedMethod = "BULKHEAD.REFUSED"
+const rejectionPlaceholderMethod = "BULKHEAD.REFUSED"
 
-const rejectedRequest = rejectedMethod + " / HTTP/1.1\r\nHost: refused\r\nConnection: close\r\n\r\n"
+const rejectionPlaceholderRequest = rejectionPlaceholderMethod + " / HTTP/1.1\r\nHost: refused\r\nConnection: close\r\n\r\n"
 
-// minDirectRead is the smallest buffer, in bytes, into which strictConn.Read reads headers
+// minDirectReadBytes is the smallest buffer, in bytes, into which strictConn.Read reads headers
 // directly instead of through its own buffer.
-const minDirectRead = 512
+const minDirectReadBytes = 512
 
 // strictConn is a client's HTTP/1.x connection that prevents request smuggling. Its Read returns
 // only bytes of messages that framingParser has validated. After the first invalid message, it returns
@@ -37,11 +37,11 @@ type strictConn struct {
 
 	// Owned by the caller of Read.
 	framingParser
-	buf                  []byte          // pooled; nil while it would be empty
-	readOffset, validEnd int             // Read returns buf[readOffset:validEnd] next; the rest is not validated yet
-	oneByte              [1]byte         // read buffer of an idle connection
-	rejection            *bulkhead.Error // first validation error, if any
-	placeholderOffset    int             // bytes of rejectedRequest that Read has returned
+	buf                      []byte          // pooled; nil while it would be empty
+	readOffset, validEnd     int             // Read returns buf[readOffset:validEnd] next; the rest is not validated yet
+	oneByte                  [1]byte         // read buffer of an idle connection
+	rejection                *bulkhead.Error // first validation error, if any
+	placeholderRequestOffset int             // bytes of rejectionPlaceholderRequest that Read has returned
 
 	bodyUnread atomic.Bool     // the last request was rejected before its body was read
 	drainBody  atomic.Bool     // Close discards the unread body instead of only waiting; see linger
@@ -90,8 +90,8 @@ func (c *strictConn) messageComplete() bool { return c.phase == inHeaders }
 func (c *strictConn) fill(p []byte) (int, error) {
 	switch {
 	case len(c.buf) > c.validEnd:
-		return 0, c.fillPartial(len(p) > 1)
-	case c.phase == inHeaders && len(p) < minDirectRead:
+		return 0, c.readMoreHeaders(len(p) > 1)
+	case c.phase == inHeaders && len(p) < minDirectReadBytes:
 		// net/http detects a disconnect by a read with a buffer of one byte;
 		// an idle connection must not hold a larger buffer.
 		n, err := c.Conn.Read(c.oneByte[:])
@@ -112,10 +112,10 @@ func (c *strictConn) fill(p []byte) (int, error) {
 	return ok, err
 }
 
-// fillPartial reads more of a header block whose beginning is in buf. idle is false while a
+// readMoreHeaders reads more of a header block whose beginning is in buf. idle is false while a
 // request is running and net/http reads only to detect a disconnect. The header deadline is not
 // set in that case, because it would end the running request.
-func (c *strictConn) fillPartial(idle bool) error {
+func (c *strictConn) readMoreHeaders(idle bool) error {
 	if idle {
 		c.startHeaderDeadline()
 	}
@@ -170,17 +170,17 @@ func (c *strictConn) releaseBuffer() {
 	}
 }
 
-// readRejection reports the rejection to the caller of Read: between messages as rejectedRequest,
+// readRejection reports the rejection to the caller of Read: between messages as rejectionPlaceholderRequest,
 // within a body as an error.
 func (c *strictConn) readRejection(p []byte) (int, error) {
 	if c.phase != inHeaders {
 		return 0, c.rejection
 	}
-	if c.placeholderOffset == len(rejectedRequest) {
+	if c.placeholderRequestOffset == len(rejectionPlaceholderRequest) {
 		return 0, io.EOF
 	}
-	n := copy(p, rejectedRequest[c.placeholderOffset:])
-	c.placeholderOffset += n
+	n := copy(p, rejectionPlaceholderRequest[c.placeholderRequestOffset:])
+	c.placeholderRequestOffset += n
 	return n, nil
 }
 

@@ -54,7 +54,7 @@ func TestAmbiguousHeadersAreRejected(t *testing.T) {
 		{"version", "GET / HTTP/1.2\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"two spaces", "GET  / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"bad escape", "GET /%zz HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
-		{"our own marker", rejectedMethod + " / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
+		{"our own marker", rejectionPlaceholderMethod + " / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"unknown expectation", start + "Expect: tea\r\n\r\n", "malformed_request"},
 		{"empty line first", "\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"431 long value", start + "X-A: " + strings.Repeat("a", maxHeaderBytes) + "\r\n\r\n", "headers_too_large"},

@@ -23,27 +23,27 @@ type tenant struct {
 	delayedRejections atomic.Int64
 	waitingRequests   atomic.Int64 // number of requests that are waiting for a worker
 	// When the worker last seemed unavailable because many requests were waiting for it, in Unix nanoseconds.
-	unavailableAtNanos atomic.Int64
+	workerUnavailableAtNanos atomic.Int64
 }
 
-// unavailableThreshold is the number of waiting requests above which a tenant's worker is assumed
+// outageWaitingRequestThreshold is the number of waiting requests above which a tenant's worker is assumed
 // to be unavailable. Acquiring a running worker takes microseconds, so fewer requests wait then.
-const unavailableThreshold = 8
+const outageWaitingRequestThreshold = 8
 
-// backlogWindow is how long after a worker outage the requests that queued up during it may
+// postOutageBacklogWindow is how long after a worker outage the requests that queued up during it may
 // still be the reason that the tenant is at its limits.
-const backlogWindow = 3 * time.Second
+const postOutageBacklogWindow = 3 * time.Second
 
 // limitError returns the error for a request that exceeds one of the tenant's limits. That is normally the
 // parameter limit. If requests have piled up because the worker is starting or moving to another node, it is
-// errStarting (503), because the tenant is not at fault.
+// errWorkerStarting (503), because the tenant is not at fault.
 func (t *tenant) limitError(limit *bulkhead.Error, now time.Time) *bulkhead.Error {
-	if t.waitingRequests.Load() >= unavailableThreshold {
-		t.unavailableAtNanos.Store(now.UnixNano())
-		return errStarting
+	if t.waitingRequests.Load() >= outageWaitingRequestThreshold {
+		t.workerUnavailableAtNanos.Store(now.UnixNano())
+		return errWorkerStarting
 	}
-	if now.UnixNano()-t.unavailableAtNanos.Load() < int64(backlogWindow) {
-		return errStarting
+	if now.UnixNano()-t.workerUnavailableAtNanos.Load() < int64(postOutageBacklogWindow) {
+		return errWorkerStarting
 	}
 	return limit
 }

@@ -231,7 +231,7 @@ func TestInvalidTokensAreRateLimitedPerAddress(t *testing.T) {
 	}
 }
 
-func TestTokenIsUnknownKeyWithoutIdentityProvider(t *testing.T) {
+func TestJWTIsRejectedAsUnknownAPIKeyWithoutIdentityProvider(t *testing.T) {
 	r := newTestGateway(t, nil)
 	for _, cred := range []string{token, "e30.e30.c2ln", "e30.e30."} {
 		if res, body := r.roundTrip(t, get("/v1/models", "x-api-key: "+cred)); res.StatusCode != 401 || !strings.Contains(body, "invalid_api_key") {

@@ -79,7 +79,7 @@ func idleConnsAreClosed(t *tenant) bool {
 	return len(t.pool.idle) > 0
 }
 
-func TestAcquireErrorsAreMappedToClientErrors(t *testing.T) {
+func TestWorkerLookupErrorsAreMappedToClientErrors(t *testing.T) {
 	for name, row := range map[string]struct {
 		err    error
 		status int
@@ -170,7 +170,7 @@ func TestWorkerCanRespondBeforeReadingBody(t *testing.T) {
 	}
 }
 
-func TestContinueIsSentOnlyToAuthenticatedClients(t *testing.T) {
+func TestHTTP100ContinueIsSentOnlyToAuthenticatedClients(t *testing.T) {
 	r := newTestGateway(t, nil)
 	r.workers.start("acme", echo)
 	w := r.dial(t)

@@ -39,7 +39,7 @@ func TestTenantIsSuspendedDuringErasure(t *testing.T) {
 	}
 }
 
-func TestEntryHasSourceRangesOfItsKey(t *testing.T) {
+func TestEntryHasAllowedClientIPRangesOfItsAPIKey(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))
 	k := createKey("acme", "k1")

@@ -9,7 +9,7 @@ import (
 
 // Erasing a tenant removes the hashes of its API keys from the cluster state. A table that was not synced
 // during the erasure must still drop the keys.
-func TestErasedKeysAreRemoved(t *testing.T) {
+func TestAPIKeysOfErasedTenantAreRemovedFromTable(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))
 	m.apply(createKey("acme", "k1"))

@@ -21,7 +21,7 @@ func isClosed(c <-chan struct{}) bool {
 
 // Placement.Changed fires when the tenant is assigned to a node, starts a new worker or is suspended, and on
 // no other change.
-func TestPlacementChangesAreSignaled(t *testing.T) {
+func TestWatchersAreNotifiedWhenTenantNodeOrWorkerChanges(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))
 	m.apply(tenantObjects("globex"))
@@ -65,7 +65,7 @@ func TestPlacementChangesAreSignaled(t *testing.T) {
 	}
 }
 
-func TestWaitBlocksUntilIndexIsSynced(t *testing.T) {
+func TestWaitBlocksUntilTableReachesRaftIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, table := newMachine(t), NewTable()
 		m.apply(tenantObjects("acme"))

@@ -13,25 +13,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// appliedRequest asks another node, through MethodApplied, to respond once the change at a Raft index is in
+// waitAppliedRequest asks another node, through MethodApplied, to respond once the change at a Raft index is in
 // effect there.
-type appliedRequest struct {
+type waitAppliedRequest struct {
 	Index   uint64              `json:"index"`
 	Tenants []bulkhead.TenantID `json:"tenants,omitempty"` // tenants whose workers must apply the change; empty means all
 }
 
-// appliedResponse is the response of MethodApplied: the index that the node has applied.
-type appliedResponse struct {
+// waitAppliedResponse is the response of MethodApplied: the index that the node has applied.
+type waitAppliedResponse struct {
 	Index uint64 `json:"index"`
 }
 
 const (
-	appliedTimeout    = 10 * time.Second       // time limit for a node to apply a change, per call
-	appliedRetryDelay = 200 * time.Millisecond // pause before a failed call is repeated
+	waitAppliedCallTimeout = 10 * time.Second       // time limit for a node to apply a change, per call
+	waitAppliedRetryDelay  = 200 * time.Millisecond // pause before a failed call is repeated
 
-	// leaseWatchDelay is how long WaitApplied waits for a node to confirm a change before it also starts
+	// delayBeforeAwaitingLeaseExpiry is how long WaitApplied waits for a node to confirm a change before it also starts
 	// waiting for the node's lease, its time-limited right to serve requests, to expire.
-	leaseWatchDelay = time.Second
+	delayBeforeAwaitingLeaseExpiry = time.Second
 )
 
 // WaitApplied blocks until the change at the Raft index is in effect on every node that may still
@@ -45,7 +45,7 @@ func (r *Router) WaitApplied(ctx context.Context, index uint64) error {
 // WaitAppliedFor is like WaitApplied, but waits only for the workers of the given tenants. Without
 // tenants, it waits for all workers.
 func (r *Router) WaitAppliedFor(ctx context.Context, index uint64, tenants ...bulkhead.TenantID) error {
-	req := appliedRequest{Index: index, Tenants: tenants}
+	req := waitAppliedRequest{Index: index, Tenants: tenants}
 	if r.cfg.Caller == nil || r.cfg.Members == nil || r.cfg.WaitLeaseExpired == nil {
 		return errors.New("relay: WaitApplied requires Caller, Members and WaitLeaseExpired")
 	}
@@ -65,20 +65,20 @@ func (r *Router) WaitAppliedFor(ctx context.Context, index uint64, tenants ...bu
 // ServeApplied handles another node's MethodApplied call. It responds once the change at the requested Raft
 // index is in effect on this node.
 func (r *Router) ServeApplied(ctx context.Context, _ string, raw json.RawMessage) (any, error) {
-	var in appliedRequest
+	var in waitAppliedRequest
 	if err := json.Unmarshal(raw, &in); err != nil {
 		return nil, fmt.Errorf("decode request: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, appliedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, waitAppliedCallTimeout)
 	defer cancel()
 	if err := r.waitAppliedLocal(ctx, &in); err != nil {
 		return nil, err
 	}
-	return appliedResponse{Index: r.cfg.Table.Index()}, nil
+	return waitAppliedResponse{Index: r.cfg.Table.Index()}, nil
 }
 
 // waitAppliedLocal waits until the change is in effect on this node.
-func (r *Router) waitAppliedLocal(ctx context.Context, req *appliedRequest) error {
+func (r *Router) waitAppliedLocal(ctx context.Context, req *waitAppliedRequest) error {
 	if err := r.cfg.Table.Wait(ctx, req.Index); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (r *Router) waitAppliedLocal(ctx context.Context, req *appliedRequest) erro
 
 // waitAppliedRemote waits until node confirms that the change is in effect, or until its lease has
 // expired.
-func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *appliedRequest) error {
+func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *waitAppliedRequest) error {
 	callCtx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -105,7 +105,7 @@ func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *applie
 	confirmed, firstErr := make(chan struct{}), make(chan error, 1)
 	running.Go(func() {
 		for callCtx.Err() == nil {
-			err := r.callApplied(callCtx, node, req)
+			err := r.callRemoteWaitApplied(callCtx, node, req)
 			if err == nil {
 				close(confirmed)
 				return
@@ -115,13 +115,13 @@ func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *applie
 			default: // Only the first error is needed.
 			}
 			select {
-			case <-time.After(appliedRetryDelay):
+			case <-time.After(waitAppliedRetryDelay):
 			case <-callCtx.Done():
 			}
 		}
 	})
 
-	delay := time.NewTimer(leaseWatchDelay)
+	delay := time.NewTimer(delayBeforeAwaitingLeaseExpiry)
 	defer delay.Stop()
 	err := errNoConfirmation
 	select {
@@ -149,8 +149,8 @@ func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *applie
 
 var errNoConfirmation = errors.New("no response")
 
-func (r *Router) callApplied(ctx context.Context, node string, req *appliedRequest) error {
-	var out appliedResponse
+func (r *Router) callRemoteWaitApplied(ctx context.Context, node string, req *waitAppliedRequest) error {
+	var out waitAppliedResponse
 	if err := r.cfg.Caller.Call(ctx, node, MethodApplied, req, &out); err != nil {
 		return err
 	}

@@ -28,12 +28,12 @@ func expectPending(t *testing.T, done <-chan error) {
 	select {
 	case err := <-done:
 		t.Fatalf("WaitApplied returned too early: %v", err)
-	case <-time.After(2 * appliedRetryDelay):
+	case <-time.After(2 * waitAppliedRetryDelay):
 	}
 }
 
-func TestWaitAppliedWaitsForLaggingNode(t *testing.T) {
-	onBothNetworks(t, testWaitAppliedWaitsForLaggingNode)
+func TestConfigChangeIsConfirmedOnlyAfterLaggingNodeAppliesIt(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testWaitAppliedWaitsForLaggingNode)
 }
 
 func testWaitAppliedWaitsForLaggingNode(t *testing.T, network testNetwork) {
@@ -58,7 +58,7 @@ func testWaitAppliedWaitsForLaggingNode(t *testing.T, network testNetwork) {
 }
 
 // WaitApplied returns only once the workers have applied the change, both on this node and on others.
-func TestWaitAppliedWaitsForWorkers(t *testing.T) {
+func TestConfigChangeIsConfirmedOnlyAfterWorkersApplyIt(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	for _, id := range []string{"n1", "n2"} {
 		applied := make(chan struct{})
@@ -79,7 +79,7 @@ func TestWaitAppliedWaitsForWorkers(t *testing.T) {
 }
 
 // If the node comes back before its lease expires, its confirmation ends the wait.
-func TestWaitAppliedWaitsForLeaseOfUnreachableNode(t *testing.T) {
+func TestConfigChangeWaitsUntilLeaseOfUnreachableNodeExpires(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
 	network.disconnect("n3")
@@ -119,7 +119,9 @@ func TestWaitAppliedWaitsForLeaseOfUnreachableNode(t *testing.T) {
 	}
 }
 
-func TestQueryReachesWorkerFromAnyNode(t *testing.T) { onBothNetworks(t, testQueryReachesWorker) }
+func TestAdminQueryReachesWorkerFromAnyNode(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testQueryReachesWorker)
+}
 
 func testQueryReachesWorker(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)

@@ -13,7 +13,9 @@ import (
 )
 
 // The worker is on another node, and the client disconnects in each phase of the request.
-func TestClientDisconnectCancelsRemoteRequest(t *testing.T) { onBothNetworks(t, testClientDisconnect) }
+func TestClientDisconnectCancelsRemoteRequest(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testClientDisconnect)
+}
 
 func testClientDisconnect(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
@@ -57,7 +59,7 @@ func testClientDisconnect(t *testing.T, network testNetwork) {
 }
 
 // The client disconnects while the tenant moves, and while its worker starts on another node.
-func TestDisconnectBeforeHandOverReachesNoWorker(t *testing.T) {
+func TestRequestOfClientThatDisconnectsWhileWaitingReachesNoWorker(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
 	var seen atomic.Int64
@@ -65,9 +67,9 @@ func TestDisconnectBeforeHandOverReachesNoWorker(t *testing.T) {
 	c.assign("acme", "")
 	client := c.nodes["n2"].dial(t)
 	client.send(post("acme", "x"))
-	c.nodes["n2"].waitForWaiting(t, 1)
+	c.nodes["n2"].waitForQueuedRequests(t, 1)
 	client.Close()
-	c.nodes["n2"].waitForWaiting(t, 0)
+	c.nodes["n2"].waitForQueuedRequests(t, 0)
 
 	c.assign("acme", "n1")
 	open := c.nodes["n1"].workers.blockStarts()
@@ -86,7 +88,9 @@ func TestDisconnectBeforeHandOverReachesNoWorker(t *testing.T) {
 
 // A client that does not read its response blocks its own worker after a bounded number of bytes,
 // and does not affect other streams between the same two nodes.
-func TestSlowReaderBlocksOnlyItsOwnStream(t *testing.T) { onBothNetworks(t, testSlowReader) }
+func TestSlowReaderBlocksOnlyItsOwnStream(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testSlowReader)
+}
 
 func testSlowReader(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
@@ -124,7 +128,9 @@ func testSlowReader(t *testing.T, network testNetwork) {
 }
 
 // A worker that does not read its requests must not affect other tenants.
-func TestStuckUploadsDoNotBlockOtherTenants(t *testing.T) { onBothNetworks(t, testStuckUploads) }
+func TestStuckUploadsDoNotBlockOtherTenants(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testStuckUploads)
+}
 
 func testStuckUploads(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)

@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// minFenceInterval is the minimum time between two checks for streams to workers that have been replaced.
-const minFenceInterval = 100 * time.Millisecond
+// minStaleStreamCheckInterval is the minimum time between two checks for streams to workers that have been replaced.
+const minStaleStreamCheckInterval = 100 * time.Millisecond
 
 // Run closes the streams to remote workers that have been replaced by a newer generation (epoch). The cluster
 // no longer accepts a replaced worker's records, so its requests cannot succeed, and its node may have died
@@ -16,7 +16,7 @@ const minFenceInterval = 100 * time.Millisecond
 func (r *Router) Run(ctx context.Context) {
 	for {
 		changed := r.cfg.Table.Changed()
-		r.fenceOldStreams()
+		r.closeStreamsToReplacedWorkers()
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -24,14 +24,14 @@ func (r *Router) Run(ctx context.Context) {
 			return
 		}
 		select {
-		case <-time.After(minFenceInterval):
+		case <-time.After(minStaleStreamCheckInterval):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// fenceOldStreams schedules the closing of every stream to a worker that has been replaced by a newer one.
-func (r *Router) fenceOldStreams() {
+// closeStreamsToReplacedWorkers schedules the closing of every stream to a worker that has been replaced by a newer one.
+func (r *Router) closeStreamsToReplacedWorkers() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, streams := range r.streams {
@@ -41,19 +41,19 @@ func (r *Router) fenceOldStreams() {
 		}
 		epoch := route.Placement().Epoch
 		for s := range streams {
-			r.fenceLocked(s, epoch)
+			r.scheduleCloseIfStaleLocked(s, epoch)
 		}
 	}
 }
 
-// fenceLocked closes s after Config.FenceGrace if it leads to a worker of an older generation than epoch. The
+// scheduleCloseIfStaleLocked closes s after Config.FenceGrace if it leads to a worker of an older generation than epoch. The
 // caller must hold r.mu.
-func (r *Router) fenceLocked(s *stream, epoch bulkhead.Epoch) {
-	if s.epoch >= epoch || s.fenceTimer != nil {
+func (r *Router) scheduleCloseIfStaleLocked(s *stream, epoch bulkhead.Epoch) {
+	if s.epoch >= epoch || s.staleCloseTimer != nil {
 		return
 	}
-	s.fenceTimer = time.AfterFunc(r.cfg.FenceGrace, func() {
-		r.metrics.fencedStreams.Inc()
+	s.staleCloseTimer = time.AfterFunc(r.cfg.FenceGrace, func() {
+		r.metrics.staleStreamsClosed.Inc()
 		s.Close()
 	})
 }

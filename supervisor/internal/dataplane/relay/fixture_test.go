@@ -77,7 +77,7 @@ func newCluster(tb testing.TB, network testNetwork, change func(*Config)) *clust
 	c.apply(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("key"), Node: member("n1")})
 	for _, id := range []string{"n2", "n3"} {
 		hash := sha256.Sum256([]byte(id))
-		c.apply(&command.CreateJoinToken{ID: "t-" + id, Key: hash[:], ExpiresAt: epochStart.Add(time.Hour).UnixMilli()})
+		c.apply(&command.CreateJoinToken{ID: "t-" + id, Key: hash[:], ExpiresAt: clockStart.Add(time.Hour).UnixMilli()})
 		c.apply(&command.JoinNode{Token: "t-" + id, Node: member(id)})
 	}
 	for _, name := range []string{"acme", "globex"} {
@@ -92,7 +92,7 @@ func newCluster(tb testing.TB, network testNetwork, change func(*Config)) *clust
 	return c
 }
 
-var epochStart = time.UnixMilli(1_700_000_000_000)
+var clockStart = time.UnixMilli(1_700_000_000_000)
 
 func member(id string) command.Node {
 	return command.Node{ID: id, Addr: "127.0.0.1:1", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
@@ -124,7 +124,7 @@ func (c *cluster) propose(cmd command.Command) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.raftIndex++
-	raw, err := state.Encode(cmd, fmt.Sprint("c", c.raftIndex), epochStart)
+	raw, err := state.Encode(cmd, fmt.Sprint("c", c.raftIndex), clockStart)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 type metrics struct {
 	localRequests, outboundRequests, inboundRequests prometheus.Counter
 	delayedRequests, retries, unavailableErrors      prometheus.Counter
-	fencedStreams                                    prometheus.Counter
+	staleStreamsClosed                               prometheus.Counter
 	waitingRequests, inboundStreams                  atomic.Int64
 }
 
@@ -28,7 +28,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		retries:          counter("retried_total", "Repeated attempts to reach a worker, before any request data was sent."),
 		unavailableErrors: counter("unavailable_total",
 			"Requests rejected because their tenant moved for too long or too many were waiting."),
-		fencedStreams: counter("fenced_total", "Streams closed because their tenant had begun a newer epoch."),
+		staleStreamsClosed: counter("fenced_total", "Streams closed because their tenant had begun a newer epoch."),
 	}
 	gauge := func(name, help string, v *atomic.Int64) {
 		opts := prometheus.GaugeOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help}

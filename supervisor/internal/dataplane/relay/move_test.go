@@ -17,15 +17,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// waitForWaiting blocks until exactly calls requests are waiting on the node.
-func (n *node) waitForWaiting(t *testing.T, calls int64) {
+// waitForQueuedRequests blocks until exactly calls requests are waiting on the node.
+func (n *node) waitForQueuedRequests(t *testing.T, calls int64) {
 	t.Helper()
 	testbed.Eventually(t, "requests to be waiting", func() bool { return n.router.metrics.waitingRequests.Load() == calls })
 }
 
 // While the tenant is unassigned, its requests wait. The node that gets the tenant serves them all.
-func TestRequestsWaitWhileTheTenantMoves(t *testing.T) {
-	onBothNetworks(t, testRequestsWaitWhileTenantMoves)
+func TestRequestsWaitWhileTenantMovesToAnotherNode(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testRequestsWaitWhileTenantMoves)
 }
 
 func testRequestsWaitWhileTenantMoves(t *testing.T, network testNetwork) {
@@ -38,7 +38,7 @@ func testRequestsWaitWhileTenantMoves(t *testing.T, network testNetwork) {
 		clients = append(clients, client)
 	}
 	for _, id := range []string{"n1", "n2", "n3"} {
-		c.nodes[id].waitForWaiting(t, 1)
+		c.nodes[id].waitForQueuedRequests(t, 1)
 	}
 	c.nodes["n2"].roundTrip(t, post("globex", "unmoved"), 200, "n1 ") // Other tenants are not affected.
 	c.assign("acme", "n3")
@@ -49,7 +49,7 @@ func testRequestsWaitWhileTenantMoves(t *testing.T, network testNetwork) {
 	c.nodes["n3"].roundTrip(t, post("acme", ""), 200, "n2 ")
 }
 
-func TestWaitingIsLimitedInTimeCountAndBytes(t *testing.T) {
+func TestRequestsWaitingForWorkerAreLimitedInTimeCountAndBytes(t *testing.T) {
 	t.Run("time", func(t *testing.T) {
 		c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MoveTimeout = 50 * time.Millisecond })
 		c.assign("acme", "")
@@ -67,10 +67,10 @@ func TestWaitingIsLimitedInTimeCountAndBytes(t *testing.T) {
 		c.assign("globex", "")
 		first, other := c.nodes["n2"].dial(t), c.nodes["n2"].dial(t)
 		first.send(post("acme", ""))
-		c.nodes["n2"].waitForWaiting(t, 1)
+		c.nodes["n2"].waitForQueuedRequests(t, 1)
 		c.nodes["n2"].roundTrip(t, post("acme", ""), 503, "tenant_unavailable")
 		other.send(post("globex", "")) // Each tenant has its own limit.
-		c.nodes["n2"].waitForWaiting(t, 2)
+		c.nodes["n2"].waitForQueuedRequests(t, 2)
 		c.assign("acme", "n1")
 		c.assign("globex", "n1")
 		first.expect(200, "n1 ")
@@ -82,7 +82,7 @@ func TestWaitingIsLimitedInTimeCountAndBytes(t *testing.T) {
 		c.nodes["n2"].roundTrip(t, post("acme", strings.Repeat("x", 20<<10)), 503, "tenant_unavailable")
 		small := c.nodes["n2"].dial(t)
 		small.send(post("acme", "x"))
-		c.nodes["n2"].waitForWaiting(t, 1)
+		c.nodes["n2"].waitForQueuedRequests(t, 1)
 		c.assign("acme", "n3")
 		small.expect(200, "n3 ")
 	})
@@ -90,7 +90,7 @@ func TestWaitingIsLimitedInTimeCountAndBytes(t *testing.T) {
 
 // The tenant's node dies while the worker is still starting, so the node that takes over serves the request
 // exactly once.
-func TestRequestIsRetriedIfOwnerDiesBeforeHandOver(t *testing.T) {
+func TestRequestIsRetriedIfTenantNodeDiesBeforeWorkerReceivesIt(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
 	var seen [3]atomic.Int64
@@ -103,7 +103,7 @@ func TestRequestIsRetriedIfOwnerDiesBeforeHandOver(t *testing.T) {
 	client.send(post("acme", "x"))
 	testbed.Eventually(t, "the stream to be opened", func() bool { return network.openStreams("n2", "n1") == 1 })
 	network.disconnect("n1")
-	c.nodes["n2"].waitForWaiting(t, 1)
+	c.nodes["n2"].waitForQueuedRequests(t, 1)
 	c.assign("acme", "n3")
 	client.expect(200, "n3 ")
 	open()
@@ -114,7 +114,7 @@ func TestRequestIsRetriedIfOwnerDiesBeforeHandOver(t *testing.T) {
 
 // The tenant's node stops responding. The request goes to another node as soon as the tenant is reassigned, or
 // is retried after KeepaliveTimeout.
-func TestUnresponsiveOwnerIsAbandoned(t *testing.T) {
+func TestRequestStopsWaitingForUnresponsiveTenantNode(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
 	asked := make(chan struct{}, 8)
@@ -149,7 +149,7 @@ func TestUnresponsiveOwnerIsAbandoned(t *testing.T) {
 
 // While the tenant's node is starting the worker, its keepalive messages extend the request's wait beyond
 // MoveTimeout.
-func TestRequestWaitsForSlowWorkerStart(t *testing.T) { onBothNetworks(t, testSlowStart) }
+func TestRequestWaitsForSlowWorkerStart(t *testing.T) { runOverTLSAndPlainNetworks(t, testSlowStart) }
 
 func testSlowStart(t *testing.T, network testNetwork) {
 	t.Parallel() // The test mostly sleeps.
@@ -171,7 +171,9 @@ func testSlowStart(t *testing.T, network testNetwork) {
 
 // The wait ends at AcquireTimeout even if the worker never becomes ready, for example because too few nodes
 // are up to replicate its journal. This holds for local and for relayed requests.
-func TestWaitForWorkerStartEndsAtAcquireTimeout(t *testing.T) { onBothNetworks(t, testStartTimeout) }
+func TestWaitForWorkerStartEndsAtAcquireTimeout(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testStartTimeout)
+}
 
 func testStartTimeout(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, func(cfg *Config) {
@@ -187,11 +189,11 @@ func testStartTimeout(t *testing.T, network testNetwork) {
 
 // The tenant's node dies after its worker has received the request. The node that takes over receives the
 // request marked as resent.
-func TestRequestIsResentIfOwnerDiesAfterHandOver(t *testing.T) {
-	onBothNetworks(t, testOwnerDiesAfterHandOver)
+func TestRequestIsResentIfTenantNodeDiesAfterWorkerReceivedIt(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testTenantNodeDiesDuringRequest)
 }
 
-func testOwnerDiesAfterHandOver(t *testing.T, network testNetwork) {
+func testTenantNodeDiesDuringRequest(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	entered := make(chan struct{})
 	var seen atomic.Int64
@@ -219,11 +221,11 @@ func testOwnerDiesAfterHandOver(t *testing.T, network testNetwork) {
 
 // The worker dies after it has received the request. The next worker on the same node receives the request
 // marked as resent.
-func TestRequestIsResentIfWorkerDiesAfterHandOver(t *testing.T) {
-	onBothNetworks(t, testWorkerDiesAfterHandOver)
+func TestRequestIsResentIfWorkerDiesAfterReceivingIt(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testWorkerDiesDuringRequest)
 }
 
-func testWorkerDiesAfterHandOver(t *testing.T, network testNetwork) {
+func testWorkerDiesDuringRequest(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	entered := make(chan struct{}, 1)
 	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
@@ -242,7 +244,9 @@ func testWorkerDiesAfterHandOver(t *testing.T, network testNetwork) {
 }
 
 // An event stream ends with an error event, and any other response with an aborted connection.
-func TestBrokenStreamEndsResponseWithError(t *testing.T) { onBothNetworks(t, testBrokenStream) }
+func TestBrokenStreamEndsResponseWithError(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testBrokenStream)
+}
 
 func testBrokenStream(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
@@ -282,9 +286,11 @@ func testBrokenStream(t *testing.T, network testNetwork) {
 
 // The network reports no failure, but another node has started a new worker for the tenant. That worker
 // receives the request marked as resent.
-func TestStreamOfOldEpochIsClosed(t *testing.T) { onBothNetworks(t, testStreamOfOldEpoch) }
+func TestStreamToReplacedWorkerIsClosed(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testStreamToReplacedWorker)
+}
 
-func testStreamOfOldEpoch(t *testing.T, network testNetwork) {
+func testStreamToReplacedWorker(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	entered := make(chan struct{}, 1)
 	c.nodes["n1"].workers.setHandler("acme", func(_ http.ResponseWriter, r *http.Request) {
@@ -297,7 +303,7 @@ func testStreamOfOldEpoch(t *testing.T, network testNetwork) {
 	c.assign("acme", "n3")
 	c.nodes["n3"].roundTrip(t, post("acme", "y"), 200, "n3 ") // This request starts a new worker for the tenant on n3.
 	client.expect(200, "n3 ")
-	if n := c.nodes["n2"].counterValue(t, c.nodes["n2"].router.metrics.fencedStreams); n != 1 {
+	if n := c.nodes["n2"].counterValue(t, c.nodes["n2"].router.metrics.staleStreamsClosed); n != 1 {
 		t.Errorf("%d streams fenced", n)
 	}
 }
@@ -319,7 +325,7 @@ func TestReadOnClosedStreamIsNotATimeout(t *testing.T) {
 
 // The node that runs the tenant's worker has not applied a new API key yet, but the node that received the
 // request has. The request waits until both know the key.
-func TestNewKeyWaitsForLaggingOwner(t *testing.T) {
+func TestRequestWithNewAPIKeyWaitsUntilTenantNodeKnowsTheKey(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	owner := c.nodes["n1"]
 	owner.lagging.Store(true)
@@ -338,7 +344,7 @@ func TestNewKeyWaitsForLaggingOwner(t *testing.T) {
 	client.expect(200, "n1 ")
 }
 
-func TestRequestTimesOutIfOwnerNeverCatchesUp(t *testing.T) {
+func TestRequestTimesOutIfTenantNodeNeverAppliesLatestConfig(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MoveTimeout = 60 * time.Millisecond })
 	c.nodes["n1"].lagging.Store(true)
 	c.createKey("acme", "bh_fresh_0123456789abcdefghijklmnopqrstuvwx")
@@ -354,8 +360,8 @@ func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
 	here, there := c.nodes["n1"].dial(t), c.nodes["n2"].dial(t)
 	here.send(post("acme", "x"))
 	there.send(post("acme", "x"))
-	c.nodes["n1"].waitForWaiting(t, 1)
-	c.nodes["n2"].waitForWaiting(t, 1)
+	c.nodes["n1"].waitForQueuedRequests(t, 1)
+	c.nodes["n2"].waitForQueuedRequests(t, 1)
 	c.assign("acme", "n3")
 	here.expect(200, "n3 ")
 	there.expect(200, "n3 ")
@@ -364,24 +370,24 @@ func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
 
 // The node that receives the request does not know yet that the tenant has moved. The tenant's old node
 // rejects the request, and the receiving node finds the new one once it has caught up.
-func TestRequestSucceedsAfterIngressNodeMissedMove(t *testing.T) {
+func TestRequestSucceedsThroughNodeThatLearnsLateOfTenantMove(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	ingress := c.nodes["n2"]
 	ingress.lagging.Store(true)
 	c.assign("acme", "n3")
 	client := ingress.dial(t)
 	client.send(post("acme", "x"))
-	ingress.waitForWaiting(t, 1)
+	ingress.waitForQueuedRequests(t, 1)
 	ingress.lagging.Store(false)
 	ingress.syncTable()
 	client.expect(200, "n3 ")
 }
 
-func TestEachRequestIsServedOnceDuringRepeatedMoves(t *testing.T) {
-	onBothNetworks(t, testRepeatedMoves)
+func TestEachRequestIsServedOnceWhileTenantKeepsChangingNodes(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testRepeatedTenantMoves)
 }
 
-func testRepeatedMoves(t *testing.T, network testNetwork) {
+func testRepeatedTenantMoves(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, func(cfg *Config) { cfg.FenceGrace = time.Minute })
 	var seen sync.Map
 	for id, n := range c.nodes {

@@ -82,7 +82,7 @@ func (s *inboundStream) run(ctx context.Context) error {
 	r.metrics.inboundRequests.Inc()
 	r.metrics.inboundStreams.Add(1)
 	defer r.metrics.inboundStreams.Add(-1)
-	if err := s.respond(&connectResponse{State: stateHandedOver, Epoch: epoch}); err != nil {
+	if err := s.respond(&connectResponse{State: stateConnectedToWorker, Epoch: epoch}); err != nil {
 		close(s.workerConns)
 		s.cancel()
 		return err
@@ -218,7 +218,7 @@ func errorResponse(err error) *connectResponse {
 			}
 			return &connectResponse{State: stateRejected, Error: transport.ToWire(e)}
 		}
-		return &connectResponse{State: stateMoving, Error: transport.ToWire(e)}
+		return &connectResponse{State: stateTenantMoving, Error: transport.ToWire(e)}
 	}
 	e, ok := errors.AsType[*bulkhead.Error](err)
 	if !ok {
@@ -227,7 +227,7 @@ func errorResponse(err error) *connectResponse {
 	return &connectResponse{State: stateRejected, Error: transport.ToWire(e)}
 }
 
-// startKeepalive periodically sends stateStarting to the ingress node, until the returned timer is
+// startKeepalive periodically sends stateWorkerStarting to the ingress node, until the returned timer is
 // stopped or the final response has been sent.
 func (s *inboundStream) startKeepalive() *time.Timer {
 	var t *time.Timer
@@ -235,7 +235,7 @@ func (s *inboundStream) startKeepalive() *time.Timer {
 	defer s.mu.Unlock()
 	every := s.router.cfg.KeepaliveTimeout / 3
 	t = time.AfterFunc(every, func() {
-		if s.respond(&connectResponse{State: stateStarting}) == nil {
+		if s.respond(&connectResponse{State: stateWorkerStarting}) == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if !s.finalResponseSent {
@@ -253,7 +253,7 @@ func (s *inboundStream) respond(resp *connectResponse) error {
 	if s.finalResponseSent {
 		return nil
 	}
-	s.finalResponseSent = resp.State != stateStarting
+	s.finalResponseSent = resp.State != stateWorkerStarting
 	s.conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
 	err := transport.WriteMessage(s.conn, maxMessageBytes, resp)
 	s.conn.SetWriteDeadline(time.Time{})

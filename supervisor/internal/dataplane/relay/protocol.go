@@ -23,17 +23,17 @@ type connectRequest struct {
 
 // Values of connectResponse.State.
 const (
-	stateStarting   = "starting"    // keepalive while the node starts the worker; another response follows
-	stateHandedOver = "handed_over" // the stream is connected to the worker; raw bytes follow in both directions
-	stateRejected   = "rejected"    // the request has failed, and Error is for the client
-	stateMoving     = "moving"      // the request may be retried, possibly on another node
+	stateWorkerStarting    = "starting"    // keepalive while the node starts the worker; another response follows
+	stateConnectedToWorker = "handed_over" // the stream is connected to the worker; raw bytes follow in both directions
+	stateRejected          = "rejected"    // the request has failed, and Error is for the client
+	stateTenantMoving      = "moving"      // the request may be retried, possibly on another node
 )
 
 // connectResponse is the reply of the tenant's node to a connectRequest.
 type connectResponse struct {
 	State string               `json:"state"`
-	Epoch bulkhead.Epoch       `json:"epoch,omitempty"` // the worker's generation number; set with stateHandedOver
-	Error *transport.WireError `json:"error,omitempty"` // set with stateRejected and stateMoving
+	Epoch bulkhead.Epoch       `json:"epoch,omitempty"` // the worker's generation number; set with stateConnectedToWorker
+	Error *transport.WireError `json:"error,omitempty"` // set with stateRejected and stateTenantMoving
 }
 
 // clientError converts an error from the node that runs the tenant's worker to an error for the client. Kinds

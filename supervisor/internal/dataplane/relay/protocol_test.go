@@ -52,7 +52,7 @@ func TestMalformedConnectRequestReachesNoWorker(t *testing.T) {
 			if name == "cut off" {
 				ours.Close()
 			}
-			if got, _ := io.ReadAll(ours); bytes.Contains(got, []byte(stateHandedOver)) {
+			if got, _ := io.ReadAll(ours); bytes.Contains(got, []byte(stateConnectedToWorker)) {
 				t.Errorf("the owner responded with %q", got)
 			}
 			<-done

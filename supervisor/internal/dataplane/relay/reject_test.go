@@ -14,7 +14,7 @@ import (
 
 // Errors from the node that runs the tenant's worker reach the client. Unexpected kinds become 503, and
 // transient errors are retried.
-func TestOwnerErrorsReachClient(t *testing.T) {
+func TestErrorsFromRemoteTenantNodeReachClient(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MoveTimeout = time.Second })
 	owner := c.nodes["n1"].workers
 	for _, row := range []struct {
@@ -47,7 +47,7 @@ func TestOwnerErrorsReachClient(t *testing.T) {
 		for _, id := range []string{"n1", "n2"} {
 			client := c.nodes[id].dial(t)
 			client.send(post("acme", "x"))
-			c.nodes[id].waitForWaiting(t, 1)
+			c.nodes[id].waitForQueuedRequests(t, 1)
 			owner.mu.Lock()
 			owner.acquireErr = nil
 			owner.mu.Unlock()

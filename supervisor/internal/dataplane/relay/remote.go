@@ -16,12 +16,12 @@ import (
 // stream is a connection to a worker on another node, for one request.
 type stream struct {
 	net.Conn
-	router     *Router
-	tenant     bulkhead.TenantID
-	epoch      bulkhead.Epoch
-	once       sync.Once
-	closed     atomic.Bool
-	fenceTimer *time.Timer // closes the stream after its worker has been replaced; protected by router.mu
+	router          *Router
+	tenant          bulkhead.TenantID
+	epoch           bulkhead.Epoch
+	once            sync.Once
+	closed          atomic.Bool
+	staleCloseTimer *time.Timer // closes the stream after its worker has been replaced; protected by router.mu
 }
 
 // Close closes the stream in both directions. It may be called concurrently with Read
@@ -117,7 +117,7 @@ func (l *workerLookup) classifyError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("acquire the worker of %s: %w", l.req.Tenant, ctx.Err())
 	}
-	if rejected, ok := errors.AsType[*ownerError](err); ok {
+	if rejected, ok := errors.AsType[*remoteRejectionError](err); ok {
 		return markRetryable(rejected.err)
 	}
 	if _, ok := errors.AsType[*retryableError](err); ok {
@@ -126,10 +126,10 @@ func (l *workerLookup) classifyError(ctx context.Context, err error) error {
 	return &retryableError{cause: err}
 }
 
-// ownerError is an error with which the node that runs the tenant's worker has rejected a request.
-type ownerError struct{ err *bulkhead.Error }
+// remoteRejectionError is an error with which the node that runs the tenant's worker has rejected a request.
+type remoteRejectionError struct{ err *bulkhead.Error }
 
-func (r *ownerError) Error() string { return r.err.Error() }
+func (r *remoteRejectionError) Error() string { return r.err.Error() }
 
 // handshake sends the connectRequest and reads responses until the final one. Each keepalive
 // extends the lookup's deadline and resets timeout to it.
@@ -143,18 +143,18 @@ func (r *Router) handshake(s *stream, l *workerLookup, node string, timeout *tim
 			break
 		}
 		switch resp.State {
-		case stateStarting:
+		case stateWorkerStarting:
 			l.extendDeadline(time.Now().Add(r.cfg.MoveTimeout))
 			timeout.Reset(time.Until(l.deadline))
 			s.SetDeadline(time.Now().Add(r.cfg.KeepaliveTimeout))
 			continue
-		case stateHandedOver:
+		case stateConnectedToWorker:
 			s.SetDeadline(time.Time{})
 			s.epoch = resp.Epoch
 			return nil
 		case stateRejected:
-			return &ownerError{err: clientError(resp.Error, node)}
-		case stateMoving:
+			return &remoteRejectionError{err: clientError(resp.Error, node)}
+		case stateTenantMoving:
 			return &retryableError{cause: fmt.Errorf("node %s: %w", node, clientError(resp.Error, node))}
 		}
 		err = fmt.Errorf("unknown response state %.32q", resp.State)
@@ -167,7 +167,7 @@ func (r *Router) handshake(s *stream, l *workerLookup, node string, timeout *tim
 func (r *Router) trackStream(s *stream, epoch bulkhead.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.fenceLocked(s, epoch)
+	r.scheduleCloseIfStaleLocked(s, epoch)
 	streams := r.streams[s.tenant]
 	if streams == nil {
 		streams = map[*stream]struct{}{}
@@ -179,8 +179,8 @@ func (r *Router) trackStream(s *stream, epoch bulkhead.Epoch) {
 func (r *Router) untrackStream(s *stream) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s.fenceTimer != nil {
-		s.fenceTimer.Stop()
+	if s.staleCloseTimer != nil {
+		s.staleCloseTimer.Stop()
 	}
 	streams := r.streams[s.tenant]
 	delete(streams, s)

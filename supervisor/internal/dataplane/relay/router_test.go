@@ -8,7 +8,9 @@ import (
 	"testing"
 )
 
-func TestEveryNodeReachesTheSameWorker(t *testing.T) { onBothNetworks(t, testAnyNodeServes) }
+func TestEveryNodeReachesTheSameWorker(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testAnyNodeServes)
+}
 
 func testAnyNodeServes(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
@@ -42,7 +44,9 @@ func testAnyNodeServes(t *testing.T, network testNetwork) {
 	}
 }
 
-func TestEventsAreRelayedWithoutBuffering(t *testing.T) { onBothNetworks(t, testEventsAreNotBuffered) }
+func TestEventsAreRelayedWithoutBuffering(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testEventsAreNotBuffered)
+}
 
 func testEventsAreNotBuffered(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
@@ -74,7 +78,9 @@ func testEventsAreNotBuffered(t *testing.T, network testNetwork) {
 	}
 }
 
-func TestWorkerCanRespondBeforeReadingBody(t *testing.T) { onBothNetworks(t, testEarlyResponse) }
+func TestWorkerCanRespondBeforeReadingBody(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testEarlyResponse)
+}
 
 func testEarlyResponse(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)

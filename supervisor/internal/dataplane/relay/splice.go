@@ -18,14 +18,14 @@ const (
 // bufferPool is a pool of byte buffers. It may be used concurrently.
 type bufferPool struct{ idle, busy sync.Pool }
 
-func (b *bufferPool) getIdle() *[idleBufferBytes]byte {
+func (b *bufferPool) getIdleStreamBuffer() *[idleBufferBytes]byte {
 	if p, ok := b.idle.Get().(*[idleBufferBytes]byte); ok {
 		return p
 	}
 	return new([idleBufferBytes]byte)
 }
 
-func (b *bufferPool) getBusy() *[busyBufferBytes]byte {
+func (b *bufferPool) getBusyStreamBuffer() *[busyBufferBytes]byte {
 	if p, ok := b.busy.Get().(*[busyBufferBytes]byte); ok {
 		return p
 	}
@@ -35,7 +35,7 @@ func (b *bufferPool) getBusy() *[busyBufferBytes]byte {
 // splice copies from src to dst until src ends or an error occurs. writeFailed reports whether the
 // error came from dst. The end of src is not an error.
 func splice(pool *bufferPool, dst io.Writer, src io.Reader) (writeFailed bool, err error) {
-	idle := pool.getIdle()
+	idle := pool.getIdleStreamBuffer()
 	defer pool.idle.Put(idle)
 	var busy *[busyBufferBytes]byte
 	defer func() {
@@ -62,7 +62,7 @@ func splice(pool *bufferPool, dst io.Writer, src io.Reader) (writeFailed bool, e
 		}
 		switch full := n == len(buf); {
 		case full && busy == nil:
-			busy = pool.getBusy()
+			busy = pool.getBusyStreamBuffer()
 		case !full && busy != nil:
 			pool.busy.Put(busy)
 			busy = nil

@@ -119,9 +119,9 @@ func (f *tlsNetwork) disconnect(id string) {
 	stop()
 }
 
-// onBothNetworks runs a test over the real transport, and over plain yamux streams whose Close ends
+// runOverTLSAndPlainNetworks runs a test over the real transport, and over plain yamux streams whose Close ends
 // only the sending side.
-func onBothNetworks(t *testing.T, test func(t *testing.T, network testNetwork)) {
+func runOverTLSAndPlainNetworks(t *testing.T, test func(t *testing.T, network testNetwork)) {
 	t.Run("transport", func(t *testing.T) { test(t, newTLSNetwork(t)) })
 	t.Run("plain", func(t *testing.T) { test(t, newPlainNetwork(t)) })
 }

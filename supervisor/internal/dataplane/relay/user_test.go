@@ -28,7 +28,9 @@ func (p fakeTokens) Authenticate(context.Context, string) (gateway.Identity, err
 	}, nil
 }
 
-func TestUserIdentityReachesWorkerFromAnyNode(t *testing.T) { onBothNetworks(t, testUserIdentity) }
+func TestUserIdentityReachesWorkerFromAnyNode(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testUserIdentity)
+}
 
 func testUserIdentity(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
@@ -47,9 +49,11 @@ func testUserIdentity(t *testing.T, network testNetwork) {
 
 // A tenant that is being erased rejects client requests but still serves admin queries. This also holds for
 // requests through a node that has not applied the erasure yet.
-func TestErasureRejectsRequestsButAllowsQueries(t *testing.T) { onBothNetworks(t, testErasure) }
+func TestTenantBeingErasedRejectsClientRequestsButServesAdminQueries(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testRequestsDuringTenantErasure)
+}
 
-func testErasure(t *testing.T, network testNetwork) {
+func testRequestsDuringTenantErasure(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "served") })
 	c.nodes["n2"].roundTrip(t, postWith(userToken, "{}"), 200, "served")
