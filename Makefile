@@ -222,7 +222,7 @@ idps: ## Build the identity providers that the single sign-on tests use
 monitoring: build ## Test metrics, alert rules and the dashboard with Prometheus
 	@{ command -v promtool && command -v prometheus; } >/dev/null || \
 	{ echo "Prometheus with promtool is needed: apt-get install prometheus"; exit 1; }
-	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlertRulesPassPromtoolTests|TestDashboardIsCurrentAndValid|TestDashboardAndAlertsUseExportedMetrics' \
+	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlertRulesPassPromtoolTests|TestGrafanaDashboardFileMatchesGeneratorAndSchema|TestDashboardAndAlertsUseExportedMetrics' \
 	./configs/monitoring ./supervisor/e2e
 
 .PHONY: collector

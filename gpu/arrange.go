@@ -114,7 +114,8 @@ func (s *placementSearch) possibleChangesOnGPU(c gpuState) []*partialPlan {
 		all.add(&w)
 		for i, sp := range rest {
 			next, want := w.withUnplacedSlicesAdded(sp.kindIndex, -1), &s.sliceKinds[sp.kindIndex]
-			if next.totalMoves+countUnrequestedPlacements(next.unplacedByKind, s.countByKind) <= s.moveLimit && c.fits(want, &sp.placement) {
+			if next.totalMoves+countUnrequestedPlacements(next.unplacedByKind, s.countByKind) <= s.moveLimit &&
+				c.fits(want, &sp.placement) {
 				next.newPlacements = append(slices.Clip(w.newPlacements), sp)
 				fill(c.withAllocation(want.allocationAt(sp.placement)), rest[i+1:], next)
 			}
@@ -172,7 +173,13 @@ func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPla
 				open[k] += n
 			}
 			if moves := w.totalMoves + st.totalMoves; moves+countUnrequestedPlacements(open, none) <= s.moveLimit {
-				next.add(&partialPlan{unplacedByKind: open, slicesMovedAway: st.slicesMovedAway, newPlacements: st.newPlacements, totalMoves: moves, previous: w})
+				next.add(&partialPlan{
+					unplacedByKind:  open,
+					slicesMovedAway: st.slicesMovedAway,
+					newPlacements:   st.newPlacements,
+					totalMoves:      moves,
+					previous:        w,
+				})
 			}
 		}
 	}

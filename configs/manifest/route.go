@@ -134,7 +134,8 @@ func (c *objectChecker) checkTokenCount(field string, n int64) {
 
 func (r *Route) checkReferences(c *referenceChecker, from Ref) {
 	for i, t := range r.Targets {
-		if !c.existsForTenantOrPlatform(KindProvider, from.Tenant, t.Provider) && !c.existsForTenantOrPlatform(KindModel, from.Tenant, t.Provider) {
+		if !c.existsForTenantOrPlatform(KindProvider, from.Tenant, t.Provider) &&
+			!c.existsForTenantOrPlatform(KindModel, from.Tenant, t.Provider) {
 			c.addProblem(from, fmt.Sprintf("spec.targets[%d].provider", i), missingReferenceMessage("provider", from.Tenant, t.Provider))
 		}
 	}

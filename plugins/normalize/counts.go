@@ -296,7 +296,8 @@ func (c *usageCounts) parseBreakdown(list []byte, listKind fieldKind) {
 // is used. valid is false if a field was invalid or there was a contradiction.
 func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, valid bool) {
 	cacheReads := max(c.byKind[cacheReadIncludedInPrompt], c.byKind[cacheReadExcludedFromPrompt])
-	cacheWrites := max(c.byKind[cacheWriteIncludedInPrompt], c.byKind[cacheWriteExcludedFromPrompt], c.byKind[cacheWriteHour]+c.byKind[cacheWriteFiveMinutes])
+	cacheWrites := max(c.byKind[cacheWriteIncludedInPrompt], c.byKind[cacheWriteExcludedFromPrompt],
+		c.byKind[cacheWriteHour]+c.byKind[cacheWriteFiveMinutes])
 	if endpoint == bulkhead.Embeddings {
 		return toDisjointTokenCounts(max(c.byKind[promptCount], c.byKind[uncachedPromptCount], c.byKind[totalCount]), cacheReads,
 			cacheWrites, 0, 0), !c.hasInvalidField

@@ -103,7 +103,8 @@ func (p *parser) parseOptions(o jsonObject, c *provider.Call) {
 
 	thinking := o.takeObject("thinking")
 	kind := thinking.takeString("type")
-	effort := cmp.Or(o.takeReasoningEffort("reasoning_effort"), o.takeObject("reasoning").takeReasoningEffort("effort"), config.takeReasoningEffort("effort"))
+	effort := cmp.Or(o.takeReasoningEffort("reasoning_effort"), o.takeObject("reasoning").takeReasoningEffort("effort"),
+		config.takeReasoningEffort("effort"))
 	if kind != "" || effort != "" {
 		request.Reasoning = &Reasoning{
 			Off:    kind == "disabled" || effort == "none",

@@ -117,7 +117,10 @@ func (b *clusterBench) measureForwarding() error {
 	fmt.Println("\nForwarding: 1 KiB requests and responses, CPU time of all nodes per request; ratios to the first row")
 	key := b.keysByTenant["standard-a"]
 	err := b.printComparison("entry node", []string{"the owner", "another node"},
-		[]loadTarget{b.cluster.loadTargetWithCPUMeasurement(b.cluster.nodes[0], key), b.cluster.loadTargetWithCPUMeasurement(b.cluster.nodes[1], key)})
+		[]loadTarget{
+			b.cluster.loadTargetWithCPUMeasurement(b.cluster.nodes[0], key),
+			b.cluster.loadTargetWithCPUMeasurement(b.cluster.nodes[1], key),
+		})
 	if err != nil {
 		return err
 	}

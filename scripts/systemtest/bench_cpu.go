@@ -135,7 +135,8 @@ func (b *bench) measureMasking() error {
 	}
 
 	const rounds = 15
-	results, err := b.measureInTurns(targets, rounds, "1s", "-text", promptWithPersonalData, "-max-tokens", "256", "-d", fullOrShort(b, "2s", "1s"))
+	results, err := b.measureInTurns(targets, rounds, "1s", "-text", promptWithPersonalData, "-max-tokens", "256",
+		"-d", fullOrShort(b, "2s", "1s"))
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,8 @@ func newFlagSet(o *options) *flag.FlagSet {
 	flags.BoolVar(&o.short, "short", false, "bench: take a few minutes instead of about 25")
 	flags.BoolVar(&o.failOnBystanderErrors, "check", false,
 		"bench: fail if a noisy neighbor or a node loss causes errors for another tenant")
-	flags.StringVar(&o.otherGatewayCommand, "peer", "", "bench-peer: shell command that serves the model \"mock\" of $UPSTREAM on 127.0.0.1:$PORT")
+	flags.StringVar(&o.otherGatewayCommand, "peer", "",
+		"bench-peer: shell command that serves the model \"mock\" of $UPSTREAM on 127.0.0.1:$PORT")
 	flags.StringVar(&o.otherGatewayAPIKey, "peer-key", "", "bench-peer: API key of the other gateway")
 
 	flags.Usage = func() {

@@ -74,7 +74,8 @@ func parseFlags() config {
 		}
 		return nil
 	})
-	flag.DurationVar(&c.finalCPUReadingDelay, "drain", 1500*time.Millisecond, "delay before the final CPU reading, so that deferred work counts")
+	flag.DurationVar(&c.finalCPUReadingDelay, "drain", 1500*time.Millisecond,
+		"delay before the final CPU reading, so that deferred work counts")
 	flag.StringVar(&c.outPath, "out", "", "file to which one JSON line per request is appended")
 	flag.Parse()
 	return c
