@@ -89,7 +89,7 @@ resource "bulkhead_key" "k" {
 `
 
 // After every step, the test framework checks that the plan is empty.
-func TestAccTeamIsCreatedImportedRepairedAndDestroyed(t *testing.T) {
+func TestAccTeamResourcesAreCreatedImportedRestoredAfterDriftAndDestroyed(t *testing.T) {
 	requireTofu(t)
 	f := admintest.New(t, nil)
 	var keys []string

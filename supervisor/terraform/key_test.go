@@ -101,7 +101,7 @@ func TestKeyIsCreatedReplacedAndRevoked(t *testing.T) {
 	}
 }
 
-func TestKeyRotatesWhenTriggerChanges(t *testing.T) {
+func TestAPIKeyIsRotatedWhenRotateWhenAttributeChanges(t *testing.T) {
 	f, c := newFixtureWithAccount(t)
 	first := c.create("bulkhead_key", keyConfig(`, "rotate_when": {"quarter": "1"}`))
 	// Changing the overlap does not rotate the key.
@@ -131,7 +131,7 @@ func TestKeyRotatesWhenTriggerChanges(t *testing.T) {
 	}
 }
 
-func TestWrappedKeySecretIsNotInTerraformState(t *testing.T) {
+func TestSecretOfKeyDeliveredByOneTimeLinkIsNotInTerraformState(t *testing.T) {
 	f, c := newFixtureWithAccount(t)
 	config := keyConfig(`, "wrap_for": "10m", "rotate_when": {"n": "1"}`)
 	state := c.create("bulkhead_key", config)
@@ -203,7 +203,7 @@ func successorOf(k command.Key) command.Key {
 	return k
 }
 
-func TestImportedKeyIsKeptWithoutSecret(t *testing.T) {
+func TestImportedKeyIsNotReplacedAlthoughItsSecretIsUnknown(t *testing.T) {
 	_, c := newFixtureWithAccount(t)
 	config := keyConfig(`, "label": "ci", "models": ["b", "a"], "sources": ["10.0.0.0/8"], "expires_at": "2100-01-01T01:00:00+01:00"`)
 	state := c.create("bulkhead_key", config)

@@ -302,7 +302,7 @@ func TestDestroyOfTenantWithDataSuggestsTenantDeleteCommand(t *testing.T) {
 	}
 }
 
-func TestCredentialIsSealedAndNeverKept(t *testing.T) {
+func TestCredentialIsSentEncryptedAndNeverStoredInTerraformState(t *testing.T) {
 	const first, second = "sk-canary-first", "sk-canary-second"
 	f := admintest.New(t, nil)
 	c := newFakeTofuCore(t, f)

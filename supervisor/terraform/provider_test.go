@@ -131,7 +131,7 @@ func TestRetriedWriteIsAppliedOnce(t *testing.T) {
 	}
 }
 
-func TestResponsesFromOtherServersAreRejected(t *testing.T) {
+func TestResponsesFromServersThatAreNotTheAdminAPIAreRejected(t *testing.T) {
 	hits := 0
 	thief := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { hits++ }))
 	defer thief.Close()

@@ -69,7 +69,7 @@ type plannedNode struct {
 
 // nodeCandidate is the result of trying to place one tenant's GPU slice claims on one node.
 type nodeCandidate struct {
-	nodeIndex         int               // position in slicePlanner.nodes
+	nodeIndex         int               // position in gpuSlicePlanner.nodes
 	node              plannedNode       // the node with the claims that fit
 	rejectionsByClaim map[string]string // reasons by the names of the claims that do not fit
 	canRunTenant      bool              // false if the node cannot run the tenant at all

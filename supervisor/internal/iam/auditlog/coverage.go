@@ -44,7 +44,7 @@ var complianceControls = []Control{
 		Requirement:    "individual access to sensitive data",
 		Implementation: "every read of a tenant's request log is recorded in that tenant's audit log, with the reason and the filter",
 		Actions:        []string{"logs"},
-		Tests:          []string{"TestSignedInUsersAreLimitedByTheirRoles", "TestRecordIsCommittedWhenItReturns"},
+		Tests:          []string{"TestSignedInUsersAreLimitedByTheirRoles", "TestAuditEventIsCommittedByTheTimeRecordReturns"},
 	},
 	{
 		Standard:       standardPCI,
@@ -52,7 +52,7 @@ var complianceControls = []Control{
 		Requirement:    "actions of administrators",
 		Implementation: "an intent is recorded before each change, and the outcome after it",
 		Actions:        adminActions,
-		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestRecordIsCommittedWhenItReturns"},
+		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited", "TestAuditEventIsCommittedByTheTimeRecordReturns"},
 	},
 	{
 		Standard:       standardPCI,
@@ -68,7 +68,7 @@ var complianceControls = []Control{
 		Requirement:    "invalid access attempts",
 		Implementation: "failed authentications are counted per address and minute; each denial of an authenticated caller is an event",
 		Actions:        []string{ActionRefused},
-		Tests:          []string{"TestAuthFailuresAreCountedPerSourceAndMinute", "TestAuthFailureEventsAreBounded"},
+		Tests:          []string{"TestAuthFailuresAreCountedPerSourceAndMinute", "TestNumberOfAuditEventsForAuthFailuresIsBounded"},
 	},
 	{
 		Standard:       standardPCI,
@@ -114,14 +114,14 @@ var complianceControls = []Control{
 		Item:           "10.3.2",
 		Requirement:    "no modification by individuals",
 		Implementation: "no operation changes a record; the hash chain reveals changes to a file",
-		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
+		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedAuditExportIsRejected"},
 	},
 	{
 		Standard:       standardPCI,
 		Item:           "10.3.3",
 		Requirement:    "prompt copy to another system",
 		Implementation: "a quorum commits each event before the action; every node keeps a copy",
-		Tests:          []string{"TestRecordsLeaveTheStateOnlyAfterReplication", "TestDamagedFileIsFetchedAgain"},
+		Tests:          []string{"TestAuditRecordsStayInRaftStateUntilTheirArchiveFileIsReplicated", "TestDamagedFileIsFetchedAgain"},
 	},
 	{
 		Standard:       standardPCI,
@@ -129,7 +129,7 @@ var complianceControls = []Control{
 		Requirement:    "change detection",
 		Implementation: "a hash chain, a Merkle tree and signed checkpoints are verified at every start and every day",
 		Actions:        logCorruptionActions,
-		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
+		Tests:          []string{"TestVerifyNamesTheFirstDamagedRecord", "TestTamperedAuditExportIsRejected"},
 	},
 	{
 		Standard:       standardPCI,
@@ -171,7 +171,7 @@ var complianceControls = []Control{
 		Requirement:    "production, protection and analysis of logs",
 		Implementation: "see PCI DSS 10.2 and 10.3",
 		Actions:        auditLogReadActions,
-		Tests:          []string{"TestSearchFiltersRecords", "TestVerifyNamesTheFirstDamagedRecord", "TestTamperedBundleIsRejected"},
+		Tests:          []string{"TestSearchFiltersRecords", "TestVerifyNamesTheFirstDamagedRecord", "TestTamperedAuditExportIsRejected"},
 	},
 	{
 		Standard:       standardISO,
@@ -248,9 +248,9 @@ var complianceControls = []Control{
 		Implementation: "see PCI DSS 10.3.4",
 		Actions:        logCorruptionActions,
 		Tests: []string{
-			"TestRecordsLeaveTheStateOnlyAfterReplication",
+			"TestAuditRecordsStayInRaftStateUntilTheirArchiveFileIsReplicated",
 			"TestVerifyNamesTheFirstDamagedRecord",
-			"TestTamperedBundleIsRejected",
+			"TestTamperedAuditExportIsRejected",
 		},
 	},
 	{
@@ -259,7 +259,7 @@ var complianceControls = []Control{
 		Requirement:    "non-repudiation",
 		Implementation: "exports can be verified offline with the public key",
 		Actions:        []string{"export-audit"},
-		Tests:          []string{"TestTamperedBundleIsRejected"},
+		Tests:          []string{"TestTamperedAuditExportIsRejected"},
 	},
 	{
 		Standard:       standardNIST,
