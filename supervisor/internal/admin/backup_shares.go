@@ -67,7 +67,11 @@ func (h *backupHandlers) saveShares(ctx context.Context, in *saveSharesInput) (*
 	}
 
 	sum := sha256.Sum256(file)
-	authz.CallerFrom(ctx).SetAuditAfter(savedSharesAuditDetail{Recipient: in.Body.Recipient, Tenants: count, SHA256: hex.EncodeToString(sum[:])})
+	authz.CallerFrom(ctx).SetAuditAfter(savedSharesAuditDetail{
+		Recipient: in.Body.Recipient,
+		Tenants:   count,
+		SHA256:    hex.EncodeToString(sum[:]),
+	})
 	h.log.Warn("key shares were saved to a file", zap.Int("tenants", count), zap.String("recipient", in.Body.Recipient))
 
 	return &huma.StreamResponse{Body: func(resp huma.Context) {

@@ -133,7 +133,8 @@ func (h *erasureHandlers) cancelErasure(ctx context.Context, in *tenantWriteInpu
 	if !ok {
 		return nil, problem.New(http.StatusNotFound, bulkhead.CodeErasureNotFound, "the tenant is not being erased")
 	}
-	_, err := h.commitAndAwaitEnforcement(ctx, "cancel erasure", in.commandID, &command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
+	_, err := h.commitAndAwaitEnforcement(ctx, "cancel erasure", in.commandID,
+		&command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
 	return nil, err
 }
 

@@ -92,7 +92,8 @@ func isErasureStepDestroyingData(step string) bool {
 	return false
 }
 
-func (h *erasureHandlers) authzResourceForConfirmExport(_ context.Context, in *tenantBodyInput[wire.ConfirmExport]) (authz.Resource, error) {
+func (h *erasureHandlers) authzResourceForConfirmExport(_ context.Context,
+	in *tenantBodyInput[wire.ConfirmExport]) (authz.Resource, error) {
 	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "export of " + in.Tenant
 	resource.After = in.Body

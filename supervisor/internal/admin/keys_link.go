@@ -26,7 +26,8 @@ var errInvalidLink = problem.New(http.StatusNotFound, bulkhead.CodeWrapNotFound,
 
 // createOneTimeLink stores the secret of key, encrypted with a new token, and returns that token. The token itself
 // is not stored.
-func (h *keyHandlers) createOneTimeLink(ctx context.Context, commandID string, key *command.Key, secret string, expiry time.Time) (string, error) {
+func (h *keyHandlers) createOneTimeLink(ctx context.Context, commandID string, key *command.Key, secret string,
+	expiry time.Time) (string, error) {
 	link, err := apikey.NewLink(string(key.ID))
 	if err != nil {
 		return "", err

@@ -127,7 +127,8 @@ func (f *unusedResourceFinder) findUnusedInTenant(tenant *state.Tenant) {
 // keys of the owner's service accounts, because they follow their account to its new owner.
 func (f *unusedResourceFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 	if strings.EqualFold(tenant.Spec.Owner, owner) {
-		f.addReportEntry(unusedReportEntryForTenant(tenant), reasonOwnedByUser, "its owner has full access to it", "apply it with another owner")
+		f.addReportEntry(unusedReportEntryForTenant(tenant), reasonOwnedByUser, "its owner has full access to it",
+			"apply it with another owner")
 	}
 
 	ownsAccount := map[accountName]bool{}
@@ -144,9 +145,11 @@ func (f *unusedResourceFinder) findOwnedBy(tenant *state.Tenant, owner string) {
 			continue
 		}
 		if key.Personal {
-			f.addReportEntry(unusedReportEntryForKey(&key), reasonOwnedByUser, "it is a personal key", "bulkhead key revoke "+string(key.ID))
+			f.addReportEntry(unusedReportEntryForKey(&key), reasonOwnedByUser, "it is a personal key",
+				"bulkhead key revoke "+string(key.ID))
 		} else if !ownsAccount[accountName{key.Project, key.Account}] {
-			f.addReportEntry(unusedReportEntryForKey(&key), reasonOwnedByUser, "a service uses it", "bulkhead key rotate "+string(key.ID)+" --owner EMAIL")
+			f.addReportEntry(unusedReportEntryForKey(&key), reasonOwnedByUser, "a service uses it",
+				"bulkhead key rotate "+string(key.ID)+" --owner EMAIL")
 		}
 	}
 }
@@ -170,7 +173,8 @@ func (f *unusedResourceFinder) checkKey(key *command.Key) {
 	askThenRevoke := "ask " + key.Owner + ", then " + revoke
 	switch {
 	case !isKeyActive(key, f.now):
-		f.addReportEntry(item, reasonExpired, "it expired on "+timeFromMillis(key.ExpiresAt).Format(time.DateOnly)+" and is not revoked", revoke)
+		f.addReportEntry(item, reasonExpired,
+			"it expired on "+timeFromMillis(key.ExpiresAt).Format(time.DateOnly)+" and is not revoked", revoke)
 	case lastUsed == 0:
 		f.addReportEntry(item, reasonNeverUsed, "never used, created "+item.CreatedAt.Format(time.DateOnly), askThenRevoke)
 	case item.LastUsed.Before(f.unusedCutoff):

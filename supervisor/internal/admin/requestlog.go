@@ -252,14 +252,15 @@ func (h *requestLogHandlers) sendNewLines(
 	}
 
 	var newestFirst []*receipt.Record
-	err = forEachLastAttemptRecord(http.MaxBytesReader(nil, body, maxWorkerBufferedBytes), tenant, query.Env, func(record *receipt.Record) error {
-		isNew := cmp.Or(cmp.Compare(record.Epoch, lastSent.Epoch), cmp.Compare(record.Seq, lastSent.Seq)) > 0
-		if !isNew {
-			return errStopReading
-		}
-		newestFirst = append(newestFirst, record)
-		return nil
-	})
+	err = forEachLastAttemptRecord(http.MaxBytesReader(nil, body, maxWorkerBufferedBytes), tenant, query.Env,
+		func(record *receipt.Record) error {
+			isNew := cmp.Or(cmp.Compare(record.Epoch, lastSent.Epoch), cmp.Compare(record.Seq, lastSent.Seq)) > 0
+			if !isNew {
+				return errStopReading
+			}
+			newestFirst = append(newestFirst, record)
+			return nil
+		})
 	body.Close() // Release the worker before writing to a client that may be slow.
 
 	for _, record := range slices.Backward(newestFirst) {

@@ -196,7 +196,8 @@ func (a *app) logPrinter(l *recordPrinter, singleRequest bool) func(io.Reader) e
 		return a.printRequest
 	}
 	marked := false
-	l.Columns, l.shortColumns = requestLogSummaryColumns(), []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
+	l.Columns = requestLogSummaryColumns()
+	l.shortColumns = []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
 	if full {
 		l.Columns, _ = logFields(new(wire.LogLine))
 	}

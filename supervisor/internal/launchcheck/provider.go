@@ -43,7 +43,8 @@ var providerProbes = []providerProbe{
 		extraRequestJSONFields: `,"tool_choice":"required","tools":[{"type":"function","function":` +
 			`{"name":"weather","parameters":{"type":"object","properties":{"city":{"type":"string"}}}}}]`,
 		expectedText:                `"weather"`,
-		adviceIfExpectedTextMissing: "it did not call the tool." + toolCallingUnsupportedAdvice, adviceIfRejected: toolCallingUnsupportedAdvice,
+		adviceIfExpectedTextMissing: "it did not call the tool." + toolCallingUnsupportedAdvice,
+		adviceIfRejected:            toolCallingUnsupportedAdvice,
 	},
 }
 

@@ -156,8 +156,9 @@ func (c *conversion) addKey(k map[string]any, project string, allowed []string) 
 	}
 	c.addObject(manifest.KindServiceAccount, c.outputSettings.Tenant, project, name,
 		&manifest.ServiceAccount{Owner: c.outputSettings.Owner, Limits: c.convertLimits(subject, k, allowed)})
-	return []wire.CreateKey{{Tenant: c.outputSettings.Tenant, Project: project, Env: "prod", ServiceAccount: name, Label: asString(k["key_alias"]),
-		Hash: asString(k["token"]), Display: asString(k["key_name"]), Models: models, Endpoints: endpoints, ExpiresAt: end}}
+	return []wire.CreateKey{{Tenant: c.outputSettings.Tenant, Project: project, Env: "prod", ServiceAccount: name,
+		Label: asString(k["key_alias"]),
+		Hash:  asString(k["token"]), Display: asString(k["key_name"]), Models: models, Endpoints: endpoints, ExpiresAt: end}}
 }
 
 // allowedEndpoints returns the endpoints that a key may call; nil means all. ok is false if the key may call

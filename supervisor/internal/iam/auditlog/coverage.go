@@ -295,6 +295,9 @@ var complianceControls = []Control{
 		Item:           "4 and 5, China",
 		Requirement:    "explicit and implicit labels",
 		Implementation: "see 50(4) and 50(2); files that models generate are not labeled",
-		Tests:          []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded", "TestAIGeneratedNoticeIsAppendedOnceToProseButNotToJSONOrToolCalls"},
+		Tests: []string{
+			"TestInstructionsPrecedeClientMessagesAndAreRecorded",
+			"TestAIGeneratedNoticeIsAppendedOnceToProseButNotToJSONOrToolCalls",
+		},
 	},
 }
