@@ -173,7 +173,7 @@ bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 	$(SYSTEMTEST) bench
 	$(GO_TEST) -count=1 -v -run Precision -bench Find ./worker/internal/pii
 	$(GO_TEST) -count=1 -v -run GrepOpensFewBlocks ./worker/internal/requestlog -records 1000000
-	$(GO_TEST) -count=1 -run MaskedValuesNeverLeave ./supervisor/e2e -planted 100000
+	$(GO_TEST) -count=1 -run MaskedPersonalDataReachesNoProviderLogOrFile ./supervisor/e2e -planted 100000
 
 .PHONY: ledger
 ledger: ## Measure reports over RECEIPTS (default 10000000) beside DuckDB and SQLite

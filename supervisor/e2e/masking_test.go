@@ -145,8 +145,8 @@ func (p *promptEchoingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request
 	}
 }
 
-// sensitiveRequestTemplates holds the request templates, for each endpoint, into which the test inserts sensitive values.
-// They have the placeholders TEXT and STREAM.
+// sensitiveRequestTemplates holds the request templates, for each endpoint, into which the test inserts
+// sensitive values. They have the placeholders TEXT and STREAM.
 var sensitiveRequestTemplates = []struct{ endpoint, body string }{
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"TEXT"}]}`},
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"x"},{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{\"a\":\"TEXT\"}"}}]},{"role":"tool","tool_call_id":"c","content":"TEXT"}]}`},

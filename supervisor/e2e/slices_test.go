@@ -44,8 +44,8 @@ func TestComputeReservationFollowsItsTenantToAnotherNode(t *testing.T) {
 	})
 }
 
-// waitForComputeSliceOnNode waits until the cluster's only slice, a reserved share of a GPU or CPU, is ready on the given
-// node.
+// waitForComputeSliceOnNode waits until the cluster's only slice, a reserved share of a GPU or CPU, is ready
+// on the given node.
 func (c *cluster) waitForComputeSliceOnNode(node string) {
 	c.t.Helper()
 	eventually(c.t, "the slice is ready on "+node, func() error {

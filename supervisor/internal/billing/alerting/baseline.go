@@ -55,7 +55,8 @@ func (u *DailyUsage) add(r *ledger.Row, hour int) {
 	}
 }
 
-// isSignificantShareOfRequests reports whether n is at least minRequestsForAlert and at least 1/oneIn of the day's requests.
+// isSignificantShareOfRequests reports whether n is at least minRequestsForAlert and at least 1/oneIn of the
+// day's requests.
 func (u *DailyUsage) isSignificantShareOfRequests(n, oneIn int64) bool {
 	return n >= minRequestsForAlert && n*oneIn >= u.Requests
 }

@@ -186,8 +186,9 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDailyCompari
 	return models
 }
 
-// markDaysWithOffsettingDifferences gives the verdict Clock to each run of consecutive days whose token differences add up to
-// zero in every token category. The invoice and the ledger then only disagree about the day of some requests.
+// markDaysWithOffsettingDifferences gives the verdict Clock to each run of consecutive days whose token
+// differences add up to zero in every token category. The invoice and the ledger then only disagree about the
+// day of some requests.
 func (m *modelDailyComparisons) markDaysWithOffsettingDifferences() {
 	days := slices.Sorted(maps.Keys(m.comparisonsByDay))
 	for i := 0; i < len(days); i++ {

@@ -23,7 +23,7 @@ type workerRequest struct {
 	hasMoreBody         bool   // a part of the body is still to be read and sent
 	chunked             bool   // the body is sent with chunked encoding
 
-	sentBody        []byte // body bytes that were sent after prefix, kept for a resend
+	sentBody        []byte // body bytes that were sent after headersAndBodyStart, kept for a resend
 	buffersReleased bool   // the buffers were released, so the body cannot be sent again
 	// Generation (epoch) of the local worker process that failed to respond; 0 if none did.
 	failedWorkerEpoch bulkhead.Epoch
@@ -93,7 +93,7 @@ func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 	return nil
 }
 
-// prepareRequest writes the request headers for the worker to out.prefix, followed by the body if it
+// prepareRequest writes the request headers for the worker to out.headersAndBodyStart, followed by the body if it
 // has at most maxBufferedBody bytes.
 func (x *exchange) prepareRequest(out *workerRequest) error {
 	n := x.r.ContentLength
@@ -151,7 +151,7 @@ func (x *exchange) prepareChunked(out *workerRequest, head []byte) error {
 // The supervisor notices within this time that the worker has died.
 const workerExitGrace = time.Second
 
-// acquireAndConnect acquires the tenant's worker and writes out.prefix to it. A worker that has
+// acquireAndConnect acquires the tenant's worker and writes out.headersAndBodyStart to it. A worker that has
 // just been killed is still reported as serving, so a failed connection is retried for
 // workerExitGrace. During that time, the local worker that already failed this request is
 // skipped. The caller must release worker and call stop; see connect.
@@ -186,7 +186,7 @@ func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *w
 	}
 }
 
-// connectAndSend writes out.prefix to the worker over a pooled or a new connection. It retries only if a
+// connectAndSend writes out.headersAndBodyStart to the worker over a pooled or a new connection. It retries only if a
 // pooled connection accepted no byte. Until stop is called, conn is closed when the client disconnects, so
 // that the worker notices the disconnect.
 func (x *exchange) connectAndSend(worker Worker, out *workerRequest) (conn *workerConn, stop func() bool, err error) {
@@ -230,7 +230,7 @@ func (x *exchange) workerConn(worker Worker) (*workerConn, error) {
 	return l, nil
 }
 
-// sendRemainingBody sends the part of the body that is not in out.prefix. If the worker stops
+// sendRemainingBody sends the part of the body that is not in out.headersAndBodyStart. If the worker stops
 // reading, sendRemainingBody returns nil, because the worker's response tells the reason.
 func (x *exchange) sendRemainingBody(conn *workerConn, out *workerRequest) error {
 	if len(out.sentBody) > 0 { // Repeat the bytes that were sent over the failed connection.

@@ -49,10 +49,10 @@ func (x *exchange) prepareResend(out *workerRequest, err error) bool {
 	return true
 }
 
-// maxResendBytes is the maximum number of body bytes, besides out.prefix, that are kept for a resend.
+// maxResendBytes is the maximum number of body bytes, besides out.headersAndBodyStart, that are kept for a resend.
 const maxResendBytes = 1 << 20
 
-// bufferForResend keeps a piece of the body that follows out.prefix, so that the request can be
+// bufferForResend keeps a piece of the body that follows out.headersAndBodyStart, so that the request can be
 // sent again. Resend buffers may use half of the tenant's BufferedBytes. If they would exceed
 // that or maxResendBytes, the buffered request is discarded.
 func (x *exchange) bufferForResend(out *workerRequest, piece []byte) {

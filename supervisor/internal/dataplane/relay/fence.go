@@ -30,7 +30,8 @@ func (r *Router) Run(ctx context.Context) {
 	}
 }
 
-// closeStreamsToReplacedWorkers schedules the closing of every stream to a worker that has been replaced by a newer one.
+// closeStreamsToReplacedWorkers schedules the closing of every stream to a worker that has been replaced by a
+// newer one.
 func (r *Router) closeStreamsToReplacedWorkers() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -46,8 +47,8 @@ func (r *Router) closeStreamsToReplacedWorkers() {
 	}
 }
 
-// scheduleCloseIfStaleLocked closes s after Config.FenceGrace if it leads to a worker of an older generation than epoch. The
-// caller must hold r.mu.
+// scheduleCloseIfStaleLocked closes s after Config.FenceGrace if it leads to a worker of an older generation
+// than epoch. The caller must hold r.mu.
 func (r *Router) scheduleCloseIfStaleLocked(s *stream, epoch bulkhead.Epoch) {
 	if s.epoch >= epoch || s.staleCloseTimer != nil {
 		return
