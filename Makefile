@@ -86,11 +86,15 @@ test: require-go ## Run the short tests of every package, including end-to-end t
 lint: require-go ## Run golangci-lint, shellcheck and actionlint
 	scripts/tools/lint.sh
 
-# The packages that run goroutines in a node or a worker. `make check` covers all packages.
-RACE_PACKAGES := ./cluster/... ./gpu/agent ./plugins/host ./supervisor/internal/... ./worker/...
+# The concurrent code on the path of a request and of its usage. `make check` covers all packages,
+# which takes more than twice as long.
+RACE_PACKAGES := \
+	./cluster $(addprefix ./cluster/,lease replica streams transport) \
+	./supervisor/internal/dataplane/... ./supervisor/internal/workload/tenants \
+	$(addprefix ./worker/internal/,accounting call idempotency journal limits queue replication routing upstream)
 
 .PHONY: race
-race: require-go ## Run the short tests of concurrent packages with the race detector (needs a C compiler)
+race: require-go ## Run the short tests of the request path with the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 20m $(RACE_PACKAGES)
 
 # The end-to-end tests that `make test` leaves out and every change should still pass.

@@ -41,13 +41,21 @@ var rules = [...]rule{
 		ruleForEachSubject(checkCostSpike, levelTenant, levelAccount)},
 	{"unusual", "the day's cost is far above the usual cost for its weekday, after steady spending",
 		ruleForEachSubject(checkUnusualCost, levelTenant, levelAccount)},
-	{"prompts", "prompts are more than 3 times as long as on any day of the last 4 weeks", ruleForEachSubject(checkPromptSize, levelAccount)},
+	{
+		"prompts",
+		"prompts are more than 3 times as long as on any day of the last 4 weeks",
+		ruleForEachSubject(checkPromptSize, levelAccount),
+	},
 	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", ruleForEachSubject(checkOffHours, levelAccount)},
 	{"new_model", "an upstream model is used for the first time in 8 weeks", ruleForEachSubject(checkNewModel, levelModel)},
 	{"key_networks", "a key is used from several networks, so it may be shared or leaked (once a month)", findSharedKeys},
 	{"errors", "a quarter of the requests fail, far more than usual", ruleForEachSubject(checkErrors, levelAccount)},
 	{"retries", "a quarter of the requests need a retry", ruleForEachSubject(checkRetries, levelAccount)},
-	{"refusals", "half of the requests exceed a limit, which is too low or hit by a retry loop", ruleForEachSubject(checkRejections, levelAccount)},
+	{
+		"refusals",
+		"half of the requests exceed a limit, which is too low or hit by a retry loop",
+		ruleForEachSubject(checkRejections, levelAccount),
+	},
 	{"unpriced", "some usage has no price and is therefore not billed", ruleForEachSubject(checkUnpricedUsage, levelTenant)},
 	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", ruleForEachSubject(checkUnknownCharges, levelTenant)},
 }

@@ -50,6 +50,9 @@ type fileFormat struct {
 	parse                 func(*row) (Line, error)
 }
 
+// awsRequiredColumns are the columns by which AWS's cost and usage report is recognized.
+var awsRequiredColumns = []string{"line_item_usage_type", "line_item_usage_amount", "line_item_unblended_cost"}
+
 // fileFormats lists the supported formats in the order in which they are tried. The column names come
 // from the providers' documentation and from exports made in 2026.
 var fileFormats = [...]fileFormat{
@@ -65,7 +68,7 @@ var fileFormats = [...]fileFormat{
 		meters:   []string{"x_SkuMeterName", "x_UsageType", "SkuMeter", "ChargeDescription"},
 		quantity: "ConsumedQuantity", units: []string{"ConsumedUnit", "PricingUnit"},
 	}.parse},
-	{"AWS's cost and usage report", []string{"line_item_usage_type", "line_item_usage_amount", "line_item_unblended_cost"}, 2, cloudBillingColumns{
+	{"AWS's cost and usage report", awsRequiredColumns, 2, cloudBillingColumns{
 		day: "line_item_usage_start_date", cost: "line_item_unblended_cost", currency: "line_item_currency_code",
 		category: "line_item_line_item_type", region: "product_region_code",
 		services: []string{"line_item_product_code", "product_product_name"}, meters: []string{"line_item_usage_type"},
