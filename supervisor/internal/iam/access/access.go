@@ -36,9 +36,9 @@ func (r Role) IsTenantRole() bool { return r != PlatformAdmin && r != "" }
 
 // Values of Principal.Method.
 const (
-	MethodToken = "token" // the node's admin token
+	MethodToken = "token" // authenticated with the node's admin token instead of single sign-on
 	MethodOIDC  = "oidc"
-	Anonymous   = "none" // the caller of a public operation
+	Anonymous   = "none" // not authenticated; may call only public operations
 )
 
 // Principal is the identity and the roles of a caller. It must not be modified after its creation.
@@ -53,8 +53,9 @@ type Principal struct {
 	// GroupsOmitted is set if the identity provider left the user's groups out of the token, so that roles
 	// may be missing.
 	GroupsOmitted bool
-	// ReadsContent allows access to every tenant's content without a grant. The admin token has it while no
-	// identity provider is configured, because no tenant owner could then issue a grant.
+	// ReadsContent allows access to every tenant's content, such as prompts, without a grant (an explicit
+	// permission from the tenant's owner). The admin token has it while no identity provider is configured, because
+	// no tenant owner could then issue a grant.
 	ReadsContent bool
 }
 
@@ -62,7 +63,7 @@ type Principal struct {
 const GroupsOmittedHint = "the identity provider omitted the groups from the token because there are too many; " +
 	"configure it to send only the groups that are assigned to this application"
 
-// IsAuthenticated reports whether p has a subject and a real authentication method.
+// IsAuthenticated reports whether p has a subject and an authentication method other than Anonymous.
 func (p Principal) IsAuthenticated() bool {
 	return p.Subject != "" && (p.Method == MethodToken || p.Method == MethodOIDC)
 }
@@ -70,8 +71,9 @@ func (p Principal) IsAuthenticated() bool {
 // IsPlatformAdmin reports whether p has the role PlatformAdmin.
 func (p Principal) IsPlatformAdmin() bool { return slices.Contains(p.Platform, PlatformAdmin) }
 
-// Name returns the name by which a grant refers to p: the email address in lowercase, or the subject of the
-// admin token. It is empty for a user without a verified address.
+// Name returns the name by which a grant (a tenant owner's permission to read the tenant's content) refers to p:
+// the email address in lowercase, or the subject of the admin token. It is empty for a user without a verified
+// address.
 func (p Principal) Name() string {
 	if p.Email != "" {
 		return strings.ToLower(p.Email)

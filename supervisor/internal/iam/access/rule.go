@@ -14,9 +14,9 @@ type Rule struct {
 
 	Platform []Role // platform roles, which apply to every tenant
 	Tenant   []Role // tenant roles
-	NonProd  []Role // tenant roles that are allowed only in the environments test and sandbox
-	// Own lists tenant roles that are allowed only on the user's own resources. Except in list operations, those
-	// must also be in the environment test or sandbox.
+	NonProd  []Role // tenant roles that may call the operation only in the environments "test" and "sandbox"
+	// Own lists the tenant roles that may call the operation only on resources that the caller owns. Except in list
+	// operations, those resources must also be in the environment test or sandbox.
 	Own []Role
 
 	// Filtered marks an operation that returns a list. A principal that may see any row can call it, and
@@ -29,18 +29,19 @@ type Rule struct {
 	// Content marks an operation that reveals a tenant's content, such as prompts. A principal with ReadsContent
 	// may call it in addition to the listed roles.
 	Content bool
-	// Grantable additionally allows a caller that has an active grant from the tenant's owner and gives a reason.
+	// Grantable additionally allows a caller that has an active grant (a permission from the tenant's owner to read
+	// the tenant's content) and gives a reason for the access.
 	Grantable bool
 	// RequiresReason makes every caller give a reason for the audit log.
 	RequiresReason bool
-	// Unaudited marks an operation that must work while the audit log is unavailable. It is recorded only if
-	// the client requests that.
+	// Unaudited marks an operation that must work while the audit log is unavailable. A call of it is recorded in
+	// the audit log only if the client asks for that.
 	Unaudited bool
 }
 
 // Resource is the target of a request.
 type Resource struct {
-	Tenants []bulkhead.TenantID // empty for the platform
+	Tenants []bulkhead.TenantID // tenants that the request concerns; empty if it concerns the platform itself
 	Env     string
 	Owner   string // email address of the user to whom the resource belongs, if any
 }
@@ -55,8 +56,8 @@ const (
 	Allow
 )
 
-// Decide returns whether p may call the operation on resource, and the role that allows it. It does not
-// consider grants.
+// Decide returns whether p may call the operation on resource, and the role that allows it. It considers only
+// roles, not the access grants that a tenant's owner can issue to individuals.
 func (r Rule) Decide(p Principal, resource Resource) (Verdict, Role) {
 	if r.Public {
 		return Allow, ""
@@ -105,8 +106,8 @@ func (r Rule) AllowsRow(p Principal, tenant bulkhead.TenantID, env, owner string
 	return r.platformRole(p) != "" || r.allowsResource(p, p.Tenants[tenant], env, owner)
 }
 
-// VisibleTenants returns the sorted tenants of which p may see some rows. If all is true, p may see the rows
-// of every tenant and of the platform.
+// VisibleTenants returns the sorted tenants of which p may see some rows in the result of a list operation. If all
+// is true, p may see the rows of every tenant and of the platform.
 func (r Rule) VisibleTenants(p Principal) (tenants []bulkhead.TenantID, all bool) {
 	if !p.IsAuthenticated() {
 		return nil, false

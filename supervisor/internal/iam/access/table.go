@@ -25,17 +25,19 @@ var (
 
 // rules has one entry for each operation, in the order of TABLE.md.
 var rules = []Rule{
-	// Sessions.
+	// Operations on sign-in sessions.
 	{Action: "sign-in", Public: true, Unaudited: true},
 	{Action: "whoami", AnyAuthenticated: true, Unaudited: true},
 
-	// Objects. CanWrite further limits the kinds that a role may write.
+	// Operations on configuration objects (manifests). CanWrite further limits the kinds of objects that a role may
+	// write.
 	{Action: "list-objects", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
 	{Action: "apply", Platform: platformAdminRoles, Tenant: ownerOrPowerUser},
 	{Action: "delete-object", Platform: platformAdminRoles, Tenant: ownerOrPowerUser},
 	{Action: "sealing-key", Platform: platformReaderRoles, Tenant: ownerOnly, Filtered: true},
 
-	// API keys. The credential for unwrap-key is the token of the one-time link.
+	// Operations on API keys. unwrap-key redeems a one-time link that delivers a new key, and the link's token is
+	// its only credential.
 	{Action: "create-key", Platform: platformAdminRoles, Tenant: ownerOnly, NonProd: powerUserOnly, Own: userOnly},
 	{Action: "rotate-key", Platform: platformAdminRoles, Tenant: ownerOnly, NonProd: powerUserOnly, Own: userOnly},
 	{Action: "revoke-key", Platform: platformAdminRoles, Tenant: ownerOnly, NonProd: powerUserOnly, Own: userOnly},
@@ -147,8 +149,9 @@ func Find(action string) (Rule, bool) {
 	return Rule{}, false
 }
 
-// ownerWritableKinds are the kinds that a tenant's owner may write. They exclude the Tenant itself, slice claims,
-// which take hardware from other tenants, and weights, which take disk space on every node.
+// ownerWritableKinds are the kinds of configuration objects that a tenant's owner may write. They exclude the
+// Tenant itself, claims on GPU slices, which take hardware from other tenants, and model weights, which take disk
+// space on every node.
 var ownerWritableKinds = []manifest.Kind{
 	manifest.KindProject, manifest.KindServiceAccount, manifest.KindProvider, manifest.KindRoute, manifest.KindPolicy,
 	manifest.KindModel, manifest.KindPriceBook, manifest.KindAlertRule, manifest.KindInstructions,

@@ -15,9 +15,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// Records are archived in two steps. One ArchiveAudit command names a file with the newest records. The
-// next command, which the leader proposes only after that file is replicated, removes those records from
-// the replicated state. Indexes in this file count the records of all logs together, starting at 1.
+// Audit records are moved from the replicated state to archive files in two steps. One ArchiveAudit command names a
+// file with the newest records. The next command, which the leader proposes only after that file is replicated,
+// removes those records from the replicated state. Indexes in this file count the records of all logs together,
+// starting at 1.
 
 const (
 	archivePollInterval = 250 * time.Millisecond
@@ -26,8 +27,8 @@ const (
 	// they lack the previous file.
 	minArchiveInterval = 10 * time.Second
 
-	// An archive is due after recordsPerArchive records. If the records in the state take up more than
-	// earlyArchiveThresholdBytes, it is already due after minArchiveRecords.
+	// An archive is due after recordsPerArchive records. If the audit records in the replicated state take up more
+	// than earlyArchiveThresholdBytes, it is already due after minArchiveRecords.
 	recordsPerArchive          = 1024
 	minArchiveRecords          = 64
 	earlyArchiveThresholdBytes = 8 << 20
@@ -38,13 +39,13 @@ const (
 	maxRecordBytesInRaftState = 64 << 20
 )
 
-// runArchiver archives records whenever this node is the leader, until ctx is canceled.
+// runArchiver archives audit records whenever this node is the leader, until ctx is canceled.
 func (s *Store) runArchiver(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait := archivePollInterval
 		err := s.archiveIfDue(ctx)
 
-		// The state machine rejects the command if another node has archived the records first.
+		// The state machine rejects the command if another node has archived the audit records first.
 		_, isRejected := errors.AsType[*bulkhead.Error](err)
 		if err != nil && !isRejected && ctx.Err() == nil {
 			s.cfg.Log.Warn("archive audit records", zap.Error(err))
@@ -54,10 +55,12 @@ func (s *Store) runArchiver(ctx context.Context) {
 	}
 }
 
-// archiveIfDue writes an archive file and commits its name, if enough records have accumulated.
+// archiveIfDue writes an archive file and commits its name, if enough audit records have accumulated.
 func (s *Store) archiveIfDue(ctx context.Context) error {
 	if !s.cfg.IsLeader() {
-		s.lastArchivedAt = time.Now() // The leader may have just committed an archive.
+		// The current leader may have just committed an archive file, so this node must wait the minimum interval
+		// if it becomes the leader.
+		s.lastArchivedAt = time.Now()
 		return nil
 	}
 	logs := s.snapshot()
@@ -80,7 +83,7 @@ func (s *Store) archiveIfDue(ctx context.Context) error {
 	return err
 }
 
-// isArchiveDue reports whether the records that are not archived yet are enough for a file.
+// isArchiveDue reports whether the audit records that are not archived yet are enough for a new archive file.
 func (logs snapshot) isArchiveDue() bool {
 	pending := logs.unarchivedRecords()
 	if stateHoldsTooManyAuditRecords(logs.View) {
@@ -101,15 +104,16 @@ func (s *Store) nextArchiveStart(ctx context.Context, view *state.View) (first u
 	}
 	previous := &archives[len(archives)-1]
 
-	// The previous file may have been lost with the leader that wrote it. If the state still holds its
-	// records, the next archive replaces it.
+	// The previous archive file may have been lost with the leader that wrote it. If the replicated state still
+	// holds its records, the next archive replaces it.
 	isLocal := s.hasFiles(previous.Files)
 	if !isLocal && stateStillHoldsRecordsFrom(view, previous.First) {
 		return previous.First, true
 	}
 
-	// If this node can neither distribute the previous file nor write it again, waiting might never end.
-	// It therefore stops waiting well before the state is full.
+	// If this node can neither distribute the previous archive file nor write it again, waiting for that file to be
+	// replicated might never end. The node therefore stops waiting well before the replicated state reaches its
+	// limit of audit records.
 	retained, _ := view.AuditRetained()
 	mustWait := isLocal || retained < maxRecordsInRaftState/2
 	if mustWait && !s.cfg.IsReplicated(ctx, previous.Files) {
@@ -118,12 +122,13 @@ func (s *Store) nextArchiveStart(ctx context.Context, view *state.View) (first u
 	return previous.Last + 1, true
 }
 
-// stateStillHoldsRecordsFrom reports whether the state still holds the record at index first and all later ones.
+// stateStillHoldsRecordsFrom reports whether the replicated state still holds the record at index first and all
+// later ones.
 func stateStillHoldsRecordsFrom(view *state.View, first uint64) bool {
 	return view.AuditSince(first-1, func(state.AuditLine) bool { return false })
 }
 
-// hasFiles reports whether this node has all of files.
+// hasFiles reports whether this node has all of the given archive files.
 func (s *Store) hasFiles(files []command.AuditFile) bool {
 	for _, file := range files {
 		f, err := s.cfg.Files.Open(file.SHA256)
@@ -135,8 +140,8 @@ func (s *Store) hasFiles(files []command.AuditFile) bool {
 	return true
 }
 
-// writeArchiveFile stores a file with all records from index first on, preceded by the signed checkpoints
-// that end at one of them.
+// writeArchiveFile stores an archive file with all audit records from index first on, preceded by the signed
+// checkpoints that end at one of them.
 func (s *Store) writeArchiveFile(view *state.View, first uint64) (command.AuditFile, error) {
 	var records bytes.Buffer
 	firstSeq, lastSeq := map[string]uint64{}, map[string]uint64{}
@@ -169,7 +174,7 @@ func (s *Store) writeArchiveFile(view *state.View, first uint64) (command.AuditF
 	return command.AuditFile{SHA256: digest, Size: size}, nil
 }
 
-// stateHoldsTooManyAuditRecords reports whether the state holds too many audit records to accept more.
+// stateHoldsTooManyAuditRecords reports whether the replicated state holds too many audit records to accept more.
 func stateHoldsTooManyAuditRecords(view *state.View) bool {
 	records, size := view.AuditRetained()
 	return records > maxRecordsInRaftState || size > maxRecordBytesInRaftState

@@ -25,10 +25,11 @@ type AuthFailures struct {
 
 	mu             sync.Mutex
 	countsBySource map[failureSource]int64
-	overflowCount  int64 // failures from the sources that did not fit into counts
+	overflowCount  int64 // number of failures from sources beyond the limit of maxFailureSources
 }
 
-// failureSource is the origin of failed authentications. The zero value represents AuthFailures.overflowCount.
+// failureSource is the origin of failed authentications. The zero value stands for all sources that were not
+// counted individually because there were too many.
 type failureSource struct {
 	port string
 	addr netip.Addr
@@ -70,7 +71,8 @@ func (f *AuthFailures) Pending() (sources int, failures int64) {
 	return len(f.countsBySource), failures
 }
 
-// Run records the counts every minute, and once more when ctx is canceled.
+// Run writes the counts of failed authentications to the audit log every minute, and once more when ctx is
+// canceled.
 func (f *AuthFailures) Run(ctx context.Context, recorder EventRecorder) {
 	ticker := time.NewTicker(authFailureFlushInterval)
 	defer ticker.Stop()
@@ -87,8 +89,8 @@ func (f *AuthFailures) Run(ctx context.Context, recorder EventRecorder) {
 	f.flush(finalCtx, recorder)
 }
 
-// flush records all counts concurrently, so that the recorder can batch them. A count that cannot be
-// recorded is kept for the next flush.
+// flush writes all counts of failed authentications to the audit log concurrently, so that the recorder can batch
+// them. A count that cannot be recorded is kept for the next flush.
 func (f *AuthFailures) flush(ctx context.Context, recorder EventRecorder) {
 	var wg sync.WaitGroup
 	for source, n := range f.takeCounts() {
@@ -102,7 +104,8 @@ func (f *AuthFailures) flush(ctx context.Context, recorder EventRecorder) {
 	wg.Wait()
 }
 
-// takeCounts returns all counts, including the overflow, and resets them.
+// takeCounts returns the number of failed authentications per source and resets the counts. Failures from sources
+// beyond the limit are returned under the zero source.
 func (f *AuthFailures) takeCounts() map[failureSource]int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

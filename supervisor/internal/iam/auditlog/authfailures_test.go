@@ -63,7 +63,8 @@ func TestNumberOfAuditEventsForAuthFailuresIsBounded(t *testing.T) {
 	}
 	failures.Add("data", netip.Addr{})
 
-	// Failed flushes must neither lose counts nor exceed the limit.
+	// If writing to the audit log fails, no counts may be lost, and the number of tracked sources must stay within
+	// its limit.
 	recorder := &fakeRecorder{err: errors.New("no quorum")}
 	for flushes := range 4 {
 		if sources, n := failures.Pending(); sources != maxFailureSources || n != total {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// A bundle is an export of one whole log that can be verified without a node. Its JSON lines are a header,
+// A bundle is an export of one whole audit log that can be verified without a node. Its JSON lines are a header,
 // the signed checkpoints, the records in order, and an end marker. The newest checkpoint covers every record.
 
 const (
@@ -22,27 +22,29 @@ const (
 	bundleBufferSize = 64 << 10
 )
 
-// ErrInvalidBundle is returned for a file that is not a bundle or is incomplete.
+// ErrInvalidBundle is returned for a file that is not an exported audit log (a bundle) or is incomplete.
 var ErrInvalidBundle = errors.New("not a complete audit export")
 
-// bundleHeader is the first line of a bundle.
+// bundleHeader is the first line of an exported audit log (a bundle).
 type bundleHeader struct {
 	Format  string `json:"bundle"`
 	Log     string `json:"log"`
 	Records uint64 `json:"records"`
-	Key     string `json:"key"` // informational only; a verifier must obtain the key separately
+	// Public key for the checkpoints; informational only, since a verifier must obtain it from a trusted source.
+	Key string `json:"key"`
 }
 
-// checkpointOrEndLine is a checkpoint in a bundle or an archive file, or the end marker of a bundle.
+// checkpointOrEndLine is a JSON line that is not an audit record: a signed checkpoint in an exported audit log (a
+// bundle) or an archive file, or the end marker of a bundle.
 type checkpointOrEndLine struct {
-	Log        string `json:"log,omitempty"` // set only in archive files, which contain several logs
+	Log        string `json:"log,omitempty"` // set only in archive files, which contain several audit logs
 	Checkpoint string `json:"checkpoint,omitempty"`
 	End        uint64 `json:"end,omitempty"` // number of records in the bundle
 }
 
-// Export writes a log to w as a bundle, with a new checkpoint that covers every record. If the log does not
-// exist, it writes nothing and returns an error with the code log_not_found. If this node's copy is damaged,
-// it returns an *audit.CorruptionError and the output is incomplete.
+// Export writes an audit log to w as a bundle (JSON lines that can be verified offline), with a new checkpoint that
+// covers every record. If the log does not exist, it writes nothing and returns an error with the code
+// log_not_found. If this node's copy is damaged, it returns an *audit.CorruptionError and the output is incomplete.
 func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 	logs := s.snapshot()
 	log, ok := logs.AuditLog(name)
@@ -77,7 +79,7 @@ func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 	return bundle.finish()
 }
 
-// bundleWriter writes the body of a bundle, and verifies each line before writing it.
+// bundleWriter writes the body of an exported audit log (a bundle), and verifies each line before writing it.
 type bundleWriter struct {
 	out               *bufio.Writer
 	key               note.Verifier
@@ -85,7 +87,8 @@ type bundleWriter struct {
 	hashChainVerifier *audit.Verifier
 }
 
-// writeLine copies a record or archived checkpoint, unless it belongs to another log or the log is complete.
+// writeLine copies an audit record or archived checkpoint to the export, unless it belongs to another log or all
+// records of the exported log have already been written.
 func (b *bundleWriter) writeLine(line []byte) error {
 	if logNameInJSONLine(line) != b.log.Name || b.hashChainVerifier.Log().Size == b.log.Size {
 		return nil
@@ -96,7 +99,7 @@ func (b *bundleWriter) writeLine(line []byte) error {
 	if err := b.hashChainVerifier.Add(line); err != nil {
 		return err
 	}
-	b.out.Write(line) // A bufio.Writer returns an error again from the next call.
+	b.out.Write(line) // The error can be ignored here, because a bufio.Writer returns it again from the next call.
 	return b.out.WriteByte('\n')
 }
 
@@ -134,16 +137,18 @@ func writeJSONLine(w io.Writer, value any) error {
 
 // BundleReport describes an exported audit log (a bundle) that has passed verification.
 type BundleReport struct {
-	Log         string    `json:"log"`
-	Records     uint64    `json:"records"`
-	Checkpoints int       `json:"checkpoints"`
-	Origin      string    `json:"origin"` // origin line of the newest checkpoint
-	First       time.Time `json:"first"`  // time of the first record
-	Last        time.Time `json:"last"`   // time of the last record
+	Log         string `json:"log"`
+	Records     uint64 `json:"records"`
+	Checkpoints int    `json:"checkpoints"`
+	// First line of the newest checkpoint, which names the cluster and the audit log.
+	Origin string    `json:"origin"`
+	First  time.Time `json:"first"` // time of the first record
+	Last   time.Time `json:"last"`  // time of the last record
 }
 
-// VerifyBundle reads a bundle and verifies its hash chain, its Merkle tree and every checkpoint with the
-// public key. An error is an *audit.CorruptionError, or wraps ErrInvalidBundle or audit.ErrCheckpoint.
+// VerifyBundle reads an exported audit log (a bundle) and verifies its hash chain, its Merkle tree and every
+// checkpoint with the public key. An error is an *audit.CorruptionError, or wraps ErrInvalidBundle or
+// audit.ErrCheckpoint.
 func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, bundleBufferSize), audit.MaxLine+2)

@@ -12,7 +12,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// exportSampleAuditLogs exports a log of acme with ten records and two checkpoints, and a log of another tenant.
+// exportSampleAuditLogs exports an audit log of the tenant acme with ten records and two checkpoints, and a log of
+// another tenant.
 func exportSampleAuditLogs(t *testing.T) (acme, globex []byte, key note.Verifier) {
 	t.Helper()
 	c := newFakeCluster(t)
@@ -65,7 +66,7 @@ func TestTamperedAuditExportIsRejected(t *testing.T) {
 	tests := []struct {
 		name    string
 		content []byte
-		seq     uint64 // record that the error must name; 0 if no record is at fault
+		seq     uint64 // sequence number of the record that the error must name; 0 if no record is at fault
 	}{
 		{"changed record", editRecord(bundle, 4, changeActor), 4},
 		{"changed last record", editRecord(bundle, 10, changeActor), 10},

@@ -13,8 +13,9 @@ import (
 const (
 	integrityCheckInterval = 24 * time.Hour
 
-	// After a failed check or damage, the next check follows after minRecheckDelay plus recheckDelayPerCheckDuration
-	// times the duration of the last one. This limits rechecking to about 5% of the time.
+	// After an integrity check of the audit logs has failed or found damage, the next check follows after
+	// minRecheckDelay plus recheckDelayPerCheckDuration times the duration of the last one. This limits rechecking
+	// to about 5% of the time.
 	minRecheckDelay              = 5 * time.Second
 	recheckDelayPerCheckDuration = 20
 
@@ -24,7 +25,7 @@ const (
 	catchUpPollInterval           = 250 * time.Millisecond
 )
 
-// runIntegrityChecker verifies all logs after the start, every day and on request, until ctx is canceled.
+// runIntegrityChecker verifies all audit logs after the start, every day and on request, until ctx is canceled.
 func (s *Store) runIntegrityChecker(ctx context.Context, recorder EventRecorder) {
 	s.waitUntilCaughtUp(ctx)
 	for ctx.Err() == nil {
@@ -72,8 +73,8 @@ func (s *Store) canFetchMissingFiles() bool {
 	return len(s.cfg.View().Nodes()) > 1 && len(s.cfg.Files.Missing()) > 0
 }
 
-// checkLogs verifies all logs and records an event for each one whose damage has changed. If an event cannot
-// be recorded, the next check tries again.
+// checkLogs verifies all audit logs and records an event for each one that has become damaged or has been repaired
+// since the last report. If an event cannot be recorded, the next check tries again.
 func (s *Store) checkLogs(ctx context.Context, recorder EventRecorder) error {
 	reports, err := s.verifyLogs(ctx, "")
 	if err != nil {
@@ -92,7 +93,7 @@ func (s *Store) checkLogs(ctx context.Context, recorder EventRecorder) error {
 	return errors.Join(errs...)
 }
 
-// recordCorruptionOrRepair records that a log is damaged or repaired, unless that was already recorded.
+// recordCorruptionOrRepair records that an audit log is damaged or repaired, unless that was already recorded.
 func (s *Store) recordCorruptionOrRepair(ctx context.Context, recorder EventRecorder, report LogReport) error {
 	event := audit.Event{
 		Op:     randomID(),

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// A log is signed when its oldest unsigned record is maxRecordAgeBeforeCheckpoint old, or when it has maxRecordsBeforeCheckpoint
-// unsigned records. Both conditions are checked every checkpointPollInterval.
+// An audit log is signed when its oldest unsigned record is maxRecordAgeBeforeCheckpoint old, or when it has
+// maxRecordsBeforeCheckpoint unsigned records. Both conditions are checked every checkpointPollInterval.
 const (
 	checkpointPollInterval       = time.Second
 	maxRecordAgeBeforeCheckpoint = time.Minute
@@ -33,8 +33,8 @@ type CheckpointerConfig struct {
 	Log      *zap.Logger
 }
 
-// Checkpointer signs checkpoints of the logs that have grown, and stores them in the replicated state. It
-// signs only committed records, so two leaders never sign contradictory checkpoints.
+// Checkpointer signs checkpoints (the size and Merkle root hash) of the audit logs that have grown, and stores them
+// in the replicated state. It signs only committed records, so two leaders never sign contradictory checkpoints.
 type Checkpointer struct {
 	cfg           CheckpointerConfig
 	unsignedSince map[string]time.Time // by log, the time at which unsigned records were first seen
@@ -73,7 +73,7 @@ func (c *Checkpointer) Run(ctx context.Context) {
 	}
 }
 
-// logsDueForCheckpoint returns the logs that need a new checkpoint.
+// logsDueForCheckpoint returns the audit logs that need a new checkpoint.
 func (c *Checkpointer) logsDueForCheckpoint(now time.Time) []audit.Log {
 	view := c.cfg.View()
 	var due []audit.Log
@@ -93,7 +93,7 @@ func (c *Checkpointer) logsDueForCheckpoint(now time.Time) []audit.Log {
 	return due
 }
 
-// commitCheckpoints signs a checkpoint of each log and commits them in as few commands as possible.
+// commitCheckpoints signs a checkpoint of each audit log and commits them in as few commands as possible.
 func (c *Checkpointer) commitCheckpoints(ctx context.Context, logs []audit.Log) error {
 	for batch := range slices.Chunk(logs, command.MaxAuditEntries) {
 		cmd := &command.AnchorAudit{}

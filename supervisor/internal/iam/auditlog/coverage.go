@@ -7,7 +7,7 @@ type Control struct {
 	Standard       string   `json:"standard"`
 	Item           string   `json:"item"`
 	Requirement    string   `json:"asks"`              // summary of the item
-	Implementation string   `json:"met"`               // including the operator's part
+	Implementation string   `json:"met"`               // how the item is met, including what the operator has to do
 	Actions        []string `json:"actions,omitempty"` // actions of the events that serve as evidence
 	Tests          []string `json:"tests"`             // names of test functions in this repository
 }
@@ -23,7 +23,7 @@ const (
 	standardAIContentLabeling = "Labels of generated content: EU 2024/1689 (AI Act), China's measures of 2025"
 )
 
-// Groups of actions that several controls refer to.
+// Groups of audit event actions that several compliance controls refer to.
 var (
 	auditLogReadActions = []string{"audit", "verify-audit", "export-audit", "audit-key"}
 	credentialChanges   = []string{

@@ -72,7 +72,7 @@ func (c *fakeCluster) appendEvents(log string, events ...audit.Event) {
 	}
 }
 
-// appendIdenticalEvents appends n identical events to a log.
+// appendIdenticalEvents appends n identical events to an audit log.
 func (c *fakeCluster) appendIdenticalEvents(log string, n int) {
 	c.t.Helper()
 	c.appendEvents(log, slices.Repeat([]audit.Event{newEvent("create-key")}, n)...)
@@ -86,7 +86,7 @@ func (c *fakeCluster) newCheckpointer(isLeader func() bool) *Checkpointer {
 	return checkpointer
 }
 
-// signAllLogs commits a checkpoint of every log.
+// signAllLogs commits a checkpoint of every audit log.
 func (c *fakeCluster) signAllLogs() {
 	c.t.Helper()
 	requireNoError(c.t, c.newCheckpointer(alwaysTrue).commitCheckpoints(c.t.Context(), c.View().AuditLogs()))
@@ -166,8 +166,8 @@ func (n *testNode) referencedBlobs() map[string]blob.Item {
 	return items
 }
 
-// archive archives the records that are due, as if the previous archive were old enough. It tries twice to
-// show that a repetition has no further effect.
+// archive writes the audit records that are due to an archive file, without waiting for the minimum interval
+// between two files. It tries twice to show that a repetition has no further effect.
 func (n *testNode) archive() {
 	n.t.Helper()
 	for range 2 {
@@ -202,7 +202,7 @@ func (n *testNode) verifyLog(log string) LogReport {
 	return reports[0]
 }
 
-// requireIntact ends the test unless a log passes verification and has the given size.
+// requireIntact ends the test unless an audit log passes verification and has the given number of records.
 func (n *testNode) requireIntact(log string, records uint64) LogReport {
 	n.t.Helper()
 	report := n.verifyLog(log)
@@ -212,7 +212,7 @@ func (n *testNode) requireIntact(log string, records uint64) LogReport {
 	return report
 }
 
-// search returns the records that q selects.
+// search returns the audit records that q selects.
 func (n *testNode) search(q Query) []audit.Record {
 	n.t.Helper()
 	var records []audit.Record

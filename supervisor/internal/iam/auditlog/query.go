@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// Query selects records of one log. Log is required, and every other field matches all records if it is zero.
+// Query selects records of one audit log. Log is required, and every other field matches all records if it is zero.
 type Query struct {
 	Log     string
 	After   uint64    // exclusive lower bound on the sequence number
@@ -20,17 +20,17 @@ type Query struct {
 	From    time.Time // inclusive
 	To      time.Time // exclusive
 	Action  string
-	Actor   string // subject, name or IP address
+	Actor   string // subject, name or IP address of whoever performed the action
 	Result  audit.Result
 	Request string
 	Object  string // the record's object, or one item of its comma-separated list
-	Changes bool   // select only the outcomes of writes
+	Changes bool   // select only records that report the result of a modifying operation
 	Tenant  string
 	Limit   int // maximum number of records, starting with the newest
 }
 
-// isOlderThanRange reports whether r precedes the selected range. Sequence numbers and times never decrease
-// within a log, so all earlier records then do as well.
+// isOlderThanRange reports whether r precedes the selected range. Sequence numbers and times never decrease within
+// an audit log, so all earlier records then do as well.
 func (q *Query) isOlderThanRange(r *audit.Record) bool {
 	return r.Seq <= q.After || (!q.From.IsZero() && time.UnixMilli(r.At).Before(q.From))
 }
@@ -60,9 +60,9 @@ func matchesAny[T ~string](filter T, values ...T) bool {
 	return filter == "" || slices.Contains(values, filter)
 }
 
-// Search calls fn with each selected record, newest first, as a JSON line without the newline. It holds one
-// archive file in memory at a time and does not verify the records. A log that does not exist has no records.
-// Search fails if ctx is canceled, fn fails or a file cannot be read.
+// Search calls fn with each selected record, newest first, as a JSON line without the newline. It holds one archive
+// file in memory at a time and does not verify the records. An audit log that does not exist has no records. Search
+// fails if ctx is canceled, fn fails or a file cannot be read.
 func (s *Store) Search(ctx context.Context, q Query, fn func(line []byte) error) error {
 	if err := checkLogName(q.Log); err != nil {
 		return err
@@ -98,7 +98,8 @@ type search struct {
 	emittedCount int
 }
 
-// scan emits the selected records among lines, last first. It returns true if no older record can be selected.
+// scan passes the audit records in lines that match the query to s.emit, last line first. It returns true if no
+// older record can be selected.
 func (s *search) scan(ctx context.Context, lines [][]byte) (done bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
@@ -129,7 +130,7 @@ func (s *search) scan(ctx context.Context, lines [][]byte) (done bool, err error
 	return false, nil
 }
 
-// isValidLogName reports whether name is that of the platform's log or of a possible tenant's log.
+// isValidLogName reports whether name is that of the platform's audit log or of a possible tenant's log.
 func isValidLogName(name string) bool {
 	_, isTenantLog := TenantOf(name)
 	return isTenantLog || name == audit.Platform
@@ -142,12 +143,12 @@ func checkLogName(name string) error {
 	return nil
 }
 
-// LogName returns the name of a tenant's log, and whether tenant is a valid name.
+// LogName returns the name of a tenant's audit log, and whether tenant is a valid name.
 func LogName(tenant string) (string, bool) {
 	return audit.TenantLog(bulkhead.TenantID(tenant)), bulkhead.ValidName(tenant)
 }
 
-// TenantOf returns the tenant of a log. It returns false if log is not the name of a tenant's log.
+// TenantOf returns the tenant of an audit log. It returns false if log is not the name of a tenant's log.
 func TenantOf(log string) (bulkhead.TenantID, bool) {
 	tenant, ok := strings.CutPrefix(log, audit.TenantLog(""))
 	return bulkhead.TenantID(tenant), ok && bulkhead.ValidName(tenant)

@@ -33,9 +33,9 @@ type EventRecorder interface {
 	Record(ctx context.Context, log string, event audit.Event) error
 }
 
-// ReadyChecker reports whether this node can store more records. Store implements it.
+// ReadyChecker reports whether this node can store more audit records. Store implements it.
 type ReadyChecker interface {
-	// Ready returns the reason why no more records can be stored, or nil.
+	// Ready returns the reason why no more audit records can be stored, or nil.
 	Ready() error
 }
 
@@ -67,7 +67,7 @@ type pendingEvent struct {
 	entry     command.AuditEntry
 	deadline  time.Time
 	result    chan error // buffered; receives one value
-	abandoned bool       // whether Record has given up; guarded by Recorder.mu
+	abandoned bool       // whether Record has stopped waiting for the event; guarded by Recorder.mu
 }
 
 // NewRecorder returns a Recorder, which the caller must close.
@@ -94,7 +94,7 @@ func (r *Recorder) Close() error {
 	return nil
 }
 
-// Record appends an event to a log and returns nil once it is committed. It sets event.Node and truncates
+// Record appends an event to an audit log and returns nil once it is committed. It sets event.Node and truncates
 // fields that are too long. It returns within RecorderConfig.Timeout.
 //
 // Every error has the code audit_unavailable. After an error, the caller must not perform the action that

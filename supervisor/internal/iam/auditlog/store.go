@@ -34,9 +34,10 @@ type StoreConfig struct {
 	Node    string // ID of this node
 	Cluster string // name of the cluster, which is part of every signed checkpoint
 
-	// Files stores the archive files. It must keep and replicate those that Store.ArchivedFiles returns.
+	// Files stores the files to which older audit records are archived. It must keep and replicate the files that
+	// Store.ArchivedFiles returns.
 	Files BlobStore
-	Dir   string // directory of Files
+	Dir   string // directory in which Files keeps the archive files
 
 	Proposer Proposer
 	View     func() *state.View
@@ -61,9 +62,9 @@ type Store struct {
 	checkRequested  chan struct{}
 	damagedLogCount atomic.Int64
 
-	lastArchivedAt time.Time // used only by runArchiver
-	// lastReportedCorruptSeqByLog holds, for each log, the sequence number of the damaged record that was last reported.
-	// Only runIntegrityChecker uses it.
+	lastArchivedAt time.Time // when the last archive file was written; used only by runArchiver
+	// lastReportedCorruptSeqByLog holds, for each audit log, the sequence number of the damaged record that was
+	// last reported. Only runIntegrityChecker uses it.
 	lastReportedCorruptSeqByLog map[string]uint64
 }
 
@@ -82,8 +83,8 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	return &Store{cfg: cfg, verifierKey: key, checkRequested: make(chan struct{}, 1), lastReportedCorruptSeqByLog: map[string]uint64{}}, nil
 }
 
-// Run archives records and checks the logs until ctx is canceled. It reports damage and repairs to
-// recorder. It must be called only once.
+// Run archives records and checks the audit logs until ctx is canceled. It reports damage and repairs to recorder.
+// It must be called only once.
 func (s *Store) Run(ctx context.Context, recorder EventRecorder) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.runArchiver(ctx) })
@@ -94,7 +95,7 @@ func (s *Store) Run(ctx context.Context, recorder EventRecorder) {
 // Key returns the public key that verifies checkpoints and exports.
 func (s *Store) Key() string { return s.cfg.Key }
 
-// Damaged returns the number of logs in which the last check found damage.
+// Damaged returns the number of audit logs in which the last check found damage.
 func (s *Store) Damaged() int { return int(s.damagedLogCount.Load()) }
 
 // ArchivedFiles returns all archive files in order. Every node must have them.
@@ -110,8 +111,9 @@ func (s *Store) Ready() error {
 		return fmt.Errorf("audit directory: %s is not a directory", s.cfg.Dir)
 	}
 
-	// If every record is already in an archive file, accept one more despite the limit. Archived records leave
-	// the replicated state only when the next file is written, and that needs a new record.
+	// If every record is already in an archive file, accept one more record although the replicated state holds the
+	// maximum number. Archived records leave the replicated state only when the next file is written, and that
+	// needs a new record.
 	logs := s.snapshot()
 	if stateHoldsTooManyAuditRecords(logs.View) && logs.unarchivedRecords() > 0 {
 		return errors.New("too many audit records are waiting to be archived")
@@ -119,11 +121,12 @@ func (s *Store) Ready() error {
 	return nil
 }
 
-// snapshot is a consistent view of all logs: the records in files, followed by the later ones in the state.
+// snapshot is a consistent view of all audit logs: the records in the archive files, followed by the later ones in
+// the replicated state.
 type snapshot struct {
 	*state.View
 	files             []command.AuditFile
-	lastArchivedIndex uint64 // index of the last record in files, counted over all logs
+	lastArchivedIndex uint64 // index of the last record in files, counted over all audit logs
 }
 
 func (s *Store) snapshot() snapshot {
@@ -139,8 +142,8 @@ func (logs snapshot) unarchivedRecords() uint64 {
 	return logs.AuditCount() - min(logs.lastArchivedIndex, logs.AuditCount())
 }
 
-// readArchiveFile returns the lines of a file, or none if this node lacks it. If the file is damaged, it
-// returns the lines anyway and requests a new copy.
+// readArchiveFile returns the lines of a file, or none if this node lacks it. If the file is damaged, it returns
+// the lines anyway and requests a new copy from another node.
 func (s *Store) readArchiveFile(digest string) ([][]byte, error) {
 	f, err := s.cfg.Files.Open(digest)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -161,7 +164,7 @@ func (s *Store) readArchiveFile(digest string) ([][]byte, error) {
 	return bytes.Split(bytes.TrimSuffix(content, []byte("\n")), []byte("\n")), nil
 }
 
-// forEachLine calls fn with every record and archived checkpoint of all logs, oldest first.
+// forEachLine calls fn with every record and archived checkpoint of all audit logs, oldest first.
 func (s *Store) forEachLine(ctx context.Context, logs snapshot, fn func(line []byte) error) error {
 	for _, file := range logs.files {
 		if err := ctx.Err(); err != nil {
@@ -186,8 +189,8 @@ func (s *Store) forEachLine(ctx context.Context, logs snapshot, fn func(line []b
 	return err
 }
 
-// logNameInJSONLine returns the log of a record or archived checkpoint. It avoids decoding the line, in which "log"
-// is always the first field.
+// logNameInJSONLine returns the name of the audit log of a record or archived checkpoint. It avoids decoding the
+// line, in which "log" is always the first field.
 func logNameInJSONLine(line []byte) string {
 	rest := bytes.TrimPrefix(line, []byte(`{"log":"`))
 	name, _, _ := bytes.Cut(rest, []byte(`"`))

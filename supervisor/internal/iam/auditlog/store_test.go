@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// newArchivedCluster returns a cluster whose leader has archived 1,000 records of acme and 100 of the
-// platform in one file. The state has 10 more records of acme.
+// newArchivedCluster returns a cluster whose leader has archived 1,000 audit records of the tenant acme and 100 of
+// the platform in one file. The replicated state has 10 more records of acme.
 func newArchivedCluster(t *testing.T) (c *fakeCluster, leader *testNode) {
 	t.Helper()
 	c = newFakeCluster(t)
@@ -56,7 +56,7 @@ func TestAuditRecordsStayInRaftStateUntilTheirArchiveFileIsReplicated(t *testing
 	}
 	leader.requireIntact(acmeLog, 2110)
 
-	// A restarted node reads the same log, and searches cross the boundary between the files.
+	// A restarted node must read the same audit log, and a search must find records that span two archive files.
 	restarted, err := OpenStore(leader.cfg)
 	requireNoError(t, err)
 	leader.Store = restarted
@@ -151,7 +151,8 @@ func TestVerifyNamesTheFirstDamagedRecord(t *testing.T) {
 			t.Errorf("%s: report = %+v, want damage at record %d", tt.name, report, tt.seq)
 		}
 
-		// The store has set the damaged file aside. Restore the original for the next case.
+		// The store has renamed the damaged archive file to *.damaged. Restore the original file for the next test
+		// case.
 		if kept, _ := filepath.Glob(filepath.Join(leader.dir, "*.damaged")); len(kept) == 0 {
 			t.Errorf("%s: the damaged file was not kept", tt.name)
 		}
@@ -236,7 +237,8 @@ func TestStoreIsNotReadyWhileArchivingIsBehind(t *testing.T) {
 		t.Fatal("the store is ready although the state exceeds its limit")
 	}
 
-	// The first archive frees no space, but the store must accept the record that triggers the second one.
+	// Records leave the replicated state only when the following archive file is written. The first file therefore
+	// frees no space, but the store must accept the record that triggers the second file.
 	node.archive()
 	requireNoError(t, node.Ready())
 	c.appendIdenticalEvents(audit.Platform, 1)

@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 )
 
-// truncateEvent shortens the fields of an event to the limits of a record. Rejecting the event instead would
-// let a client suppress it by sending long input.
+// truncateEvent shortens the fields of an event to the size limits of an audit record. Rejecting the event instead
+// would let a client suppress it by sending long input.
 func truncateEvent(e audit.Event) audit.Event {
 	for _, field := range []*string{
 		&e.Op, (*string)(&e.Phase), &e.Action, (*string)(&e.Tenant), &e.Object, &e.Reason, (*string)(&e.Result),
@@ -36,17 +36,19 @@ func truncateText(text string, limit int) string {
 	return text
 }
 
-// truncatedDetail replaces a Before or After value that is too long or is not valid JSON.
+// truncatedDetail replaces an audit event's Before or After value (the changed object as JSON) that is too long or
+// is not valid JSON.
 type truncatedDetail struct {
 	Prefix string `json:"cut"`
 	Bytes  int    `json:"bytes"` // length of the original value
 }
 
-// truncatedDetailPrefixBytes is how many bytes of an oversized Before or After value are kept. It is well below the size
-// limit because JSON escaping can turn one byte into six.
+// truncatedDetailPrefixBytes is how many bytes of an audit event's oversized Before or After value are kept. It is
+// well below the size limit because JSON escaping can turn one byte into six.
 const truncatedDetailPrefixBytes = audit.MaxDetail / 8
 
-// truncateDetail returns a Before or After value as valid JSON of at most audit.MaxDetail bytes.
+// truncateDetail returns an audit event's Before or After value (the changed object) as valid JSON of at most
+// audit.MaxDetail bytes.
 func truncateDetail(detail json.RawMessage) json.RawMessage {
 	if len(detail) == 0 {
 		return nil

@@ -10,27 +10,28 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// Finding describes a damaged or missing record, or an invalid checkpoint.
+// Finding describes a damaged or missing audit record, or an invalid checkpoint.
 type Finding struct {
 	From   uint64 `json:"from"` // sequence number of the first record that fails verification
 	To     uint64 `json:"to"`   // equal to From, because later records are not verified
 	Reason string `json:"why"`
 }
 
-// LogReport is the result of verifying one log.
+// LogReport is the result of verifying one audit log.
 type LogReport struct {
-	Log         string    `json:"log"`
-	OK          bool      `json:"ok"`          // whether the records, the checkpoints and the replicated state agree
-	Records     uint64    `json:"records"`     // size of the log according to the replicated state
+	Log string `json:"log"`
+	// Whether the audit records, the checkpoints and the replicated state agree.
+	OK          bool      `json:"ok"`
+	Records     uint64    `json:"records"`     // number of records in the audit log according to the replicated state
 	Root        string    `json:"root"`        // Merkle root in base64; empty unless OK
 	Checkpoints int       `json:"checkpoints"` // number of verified checkpoints
 	Signed      uint64    `json:"signed"`      // number of records that the newest checkpoint covers
 	Findings    []Finding `json:"findings,omitempty"`
 }
 
-// Verify checks this node's copy of a log, or of every log if log is empty, and calls fn with each report.
-// It compares the records with their hash chain, the replicated state and all signed checkpoints. Damage
-// appears only in the reports. An error means that verification was impossible or that fn failed.
+// Verify checks this node's copy of an audit log, or of every log if log is empty, and calls fn with each report.
+// It compares the records with their hash chain, the replicated state and all signed checkpoints. Damage appears
+// only in the reports. An error means that verification was impossible or that fn failed.
 func (s *Store) Verify(ctx context.Context, log string, fn func(LogReport) error) error {
 	if log != "" {
 		if err := checkLogName(log); err != nil {
@@ -53,7 +54,7 @@ func (s *Store) Verify(ctx context.Context, log string, fn func(LogReport) error
 	return nil
 }
 
-// verifyLogs verifies the named log, or every log if name is empty, in one pass over the records.
+// verifyLogs verifies the named audit log, or every log if name is empty, in one pass over the records.
 func (s *Store) verifyLogs(ctx context.Context, name string) ([]LogReport, error) {
 	logs := s.snapshot()
 	var verifiers []*logVerifier
@@ -90,14 +91,15 @@ func (s *Store) verifyLogs(ctx context.Context, name string) ([]LogReport, error
 	return reports, nil
 }
 
-// logVerifier builds the report of one log from its lines.
+// logVerifier builds the report of one audit log from its lines.
 type logVerifier struct {
 	hashChainVerifier *audit.Verifier
 	key               note.Verifier
 	report            LogReport
 }
 
-// newLogVerifier returns a verifier that expects the size and root of log.
+// newLogVerifier returns a verifier that expects the audit log to have the record count and Merkle root given in
+// log.
 func newLogVerifier(log audit.Log, key note.Verifier) (*logVerifier, error) {
 	root, err := log.Root()
 	if err != nil {
@@ -112,7 +114,7 @@ func newLogVerifier(log audit.Log, key note.Verifier) (*logVerifier, error) {
 	return v, nil
 }
 
-// addLine verifies the next record or checkpoint. Records after the first finding are ignored.
+// addLine verifies the next record or checkpoint. Records after the first problem that was found are ignored.
 func (v *logVerifier) addLine(line []byte) {
 	if signed := checkpointInLine(line); signed != nil {
 		v.addCheckpoint(signed)
@@ -132,7 +134,7 @@ func (v *logVerifier) addCheckpoint(signed []byte) {
 	v.recordFailure(v.hashChainVerifier.Expect(checkpoint.Size, checkpoint.Root))
 }
 
-// recordFailure adds err to the report, unless it is nil or the report already has a finding.
+// recordFailure adds err to the report, unless it is nil or the report already lists a problem.
 func (v *logVerifier) recordFailure(err error) {
 	if err == nil || len(v.report.Findings) > 0 {
 		return

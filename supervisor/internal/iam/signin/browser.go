@@ -29,7 +29,8 @@ type Attempt struct {
 	Verifier string // PKCE code verifier
 }
 
-// Begin returns a new attempt and the provider's URL that the browser must open.
+// Begin starts an OAuth authorization code flow. It returns the state of this sign-in attempt and the provider's
+// URL that the browser must open.
 func (p Provider) Begin(ctx context.Context, redirect string) (Attempt, string, error) {
 	c, err := p.discover(p.withHTTPClient(ctx))
 	if err != nil {
@@ -41,8 +42,8 @@ func (p Provider) Begin(ctx context.Context, redirect string) (Attempt, string, 
 	return attempt, c.oauth.AuthCodeURL(attempt.State, options...), nil
 }
 
-// Finish exchanges the callback's code for a token. It fails if the code or the ID token belongs to another
-// attempt.
+// Finish exchanges the authorization code from the OAuth callback for a token. It fails if the code or the ID token
+// belongs to another attempt.
 func (p Provider) Finish(ctx context.Context, attempt Attempt, code string) (Token, error) {
 	ctx = p.withHTTPClient(ctx)
 	c, err := p.discover(ctx)
@@ -107,8 +108,8 @@ type callbackResult struct {
 	err  error
 }
 
-// callbackHandler receives the browser's callback. Any web page can make a browser request a loopback
-// address, so only the first request with the right state counts.
+// callbackHandler receives the browser's callback. Any web page can make a browser request a loopback address, so
+// only the first request with the expected OAuth state parameter counts.
 type callbackHandler struct {
 	state  string
 	result chan callbackResult

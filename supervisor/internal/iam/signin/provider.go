@@ -17,8 +17,8 @@ import (
 type Provider struct {
 	Issuer     string
 	ClientID   string   // a public client, which has no secret
-	Scopes     []string // requested in addition to openid
-	Audience   string   // requested if not empty
+	Scopes     []string // OAuth scopes that are requested in addition to "openid"
+	Audience   string   // audience to request for the token; optional
 	UseIDToken bool     // whether the bearer token is the ID token instead of the access token
 	HTTP       *http.Client
 }
@@ -58,7 +58,8 @@ func (p Provider) withHTTPClient(ctx context.Context) context.Context {
 	return oidc.ClientContext(ctx, p.HTTP)
 }
 
-// authOptions returns the parameters that both flows add to an authorization request.
+// authOptions returns the parameters that both the browser flow and the device code flow add to an authorization
+// request.
 func (p Provider) authOptions(pkceVerifier string) []oauth2.AuthCodeOption {
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(pkceVerifier)}
 	if p.Audience != "" {
@@ -94,8 +95,8 @@ func (p Provider) discover(ctx context.Context) (*oidcClient, error) {
 	}, nil
 }
 
-// extractToken selects the bearer token from the provider's response, and verifies the ID token if there is
-// one. nonce is empty for grants that have no nonce.
+// extractToken selects the bearer token from the provider's response, and verifies the ID token if there is one.
+// nonce is empty for OAuth grant types that have no nonce.
 func (c *oidcClient) extractToken(ctx context.Context, issued *oauth2.Token, nonce string) (Token, error) {
 	token := Token{Bearer: issued.AccessToken, Refresh: issued.RefreshToken, Expiry: issued.Expiry}
 	rawIDToken, _ := issued.Extra("id_token").(string)

@@ -59,7 +59,8 @@ type Authenticator struct {
 	cache        *tokenCache
 }
 
-// User is an authenticated user of the data plane, with the scope to which requests are charged.
+// User is an authenticated user of the data plane, with the tenant, project, environment and account to which the
+// user's requests are charged.
 type User struct {
 	ID     bulkhead.KeyID // derived from the issuer and the subject; see control.UserID
 	Tenant bulkhead.TenantID
@@ -89,8 +90,8 @@ func New(cfg Config) (*Authenticator, error) {
 	return a, nil
 }
 
-// Run refreshes the issuers' keys periodically until ctx is canceled. Tokens can be verified without it, but
-// a withdrawn key may then go unnoticed.
+// Run refreshes the issuers' keys periodically until ctx is canceled. Tokens can be verified without it, but the
+// removal of a signing key by its issuer may then go unnoticed.
 func (a *Authenticator) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, iss := range a.issuersByURL {
@@ -121,7 +122,8 @@ func (a *Authenticator) Identify(ctx context.Context, token string) (access.Prin
 }
 
 // IdentifyUser returns the user of a token for the data plane. An error is a *bulkhead.Error of kind
-// Unauthenticated, Unavailable or, if no request scope applies to the user, PermissionDenied.
+// Unauthenticated, Unavailable or, if no configured rule lets the user send requests for a tenant,
+// PermissionDenied.
 func (a *Authenticator) IdentifyUser(ctx context.Context, token string) (User, error) {
 	id, err := a.authenticate(ctx, token)
 	if err != nil {
@@ -147,8 +149,8 @@ func (a *Authenticator) IdentifyUser(ctx context.Context, token string) (User, e
 	}}, nil
 }
 
-// authenticate returns the identity of a token from the cache or by verifying it. The caller must check that
-// the audience is the one of its API.
+// authenticate returns the identity of a token from the cache or by verifying it. The caller must check that the
+// audience is the one of the API (admin or data plane) that received the token.
 func (a *Authenticator) authenticate(ctx context.Context, token string) (*identity, error) {
 	if len(token) > MaxTokenBytes {
 		return nil, errInvalidToken

@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// checkAllRejected checks that each token gets the same error on both APIs, that a second attempt is not
-// served from the cache, and that the attempts do not affect a valid token.
+// checkAllRejected checks that each token gets the same error on the admin API and the data plane, that a second
+// attempt is not served from the cache, and that the attempts do not affect a valid token.
 func checkAllRejected(t *testing.T, idp *fakeIssuer, tokens map[string]string) {
 	t.Helper()
 	valid := idp.adminToken(nil)
@@ -160,7 +160,7 @@ func TestValidTokensAreAcceptedAndCached(t *testing.T) {
 	}
 }
 
-// The second round is served from the cache.
+// The test presents each token twice, so that it also covers results that come from the token cache.
 func TestTokenIsValidOnlyForTheAPIOfItsAudience(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()

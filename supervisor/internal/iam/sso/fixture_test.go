@@ -29,7 +29,7 @@ const (
 	dataPlaneAudience = "api"
 )
 
-// Results of errorCode.
+// The outcomes of presenting a token that tests expect, as the helper errorCode reports them.
 const (
 	codeAccepted    bulkhead.Code = ""
 	codeInvalid                   = bulkhead.CodeInvalidToken
@@ -47,7 +47,7 @@ func errorCode(err error) bulkhead.Code {
 	return bulkhead.AsError(err).Code
 }
 
-// issuerConfig returns a configuration with every kind of rule.
+// issuerConfig returns a configuration with every kind of rule that maps token claims to roles and tenants.
 func issuerConfig(url string) configs.Issuer {
 	return configs.Issuer{
 		Issuer:     url,
@@ -164,7 +164,7 @@ type fakeIssuer struct {
 	mu               sync.Mutex
 	publishedKeys    []testKey
 	isDown           bool
-	keySetFetchCount int // requests for the key set
+	keySetFetchCount int // number of requests for the key set
 }
 
 // newFakeIssuer returns an issuer at issuerURL with one ES256 key.

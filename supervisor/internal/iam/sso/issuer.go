@@ -28,11 +28,12 @@ type issuer struct {
 	// keyGeneration increases when a key is withdrawn or replaced, which invalidates all cached tokens.
 	keyGeneration atomic.Uint64
 
-	mu             sync.Mutex
-	keys           []signingKey
-	keysFetchedAt  time.Time            // zero until a fetch has succeeded
-	keysFetchSeq   uint64               // sequence number of the fetch that returned keys
-	fetchesStarted uint64               // also the sequence number of the latest fetch
+	mu            sync.Mutex
+	keys          []signingKey
+	keysFetchedAt time.Time // zero until a fetch has succeeded
+	keysFetchSeq  uint64    // sequence number of the fetch from which the field keys was filled
+	// Number of key set downloads started, and thus the latest one's sequence number.
+	fetchesStarted uint64
 	activeFetch    *keyFetch            // nil if no fetch is in progress
 	lastFetchErr   error                // result of the last completed fetch
 	unknownKeyIDs  map[string]time.Time // when a fetch last failed to provide a valid key with each ID
@@ -53,7 +54,8 @@ func newIssuer(cfg configs.Issuer, transport http.RoundTripper, log *zap.Logger)
 	}, nil
 }
 
-// registerMetrics exports the age of the keys, which keeps growing while the issuer is down. registry may be nil.
+// registerMetrics exports the time since the issuer's signing keys were last fetched, which keeps growing while the
+// issuer is down. registry may be nil.
 func (iss *issuer) registerMetrics(registry prometheus.Registerer) error {
 	if registry == nil {
 		return nil
@@ -108,9 +110,9 @@ func isUserTokenType(typ string) bool {
 	return typ == "" || typ == "jwt" || typ == "at+jwt" || typ == "id+jwt"
 }
 
-// verifySignature checks a token's signature and returns the generation of the keys that it used. If no key
-// verifies the token, it fetches the keys again. It does so even for a known key ID, because some issuers
-// replace a key without changing its ID.
+// verifySignature checks a token's signature and returns the value of iss.keyGeneration for the keys that it used,
+// by which the cache later detects withdrawn keys. If no key verifies the token, it fetches the keys again. It does
+// so even for a known key ID, because some issuers replace a key without changing its ID.
 func (iss *issuer) verifySignature(ctx context.Context, token string, header tokenHeader) (keyGeneration uint64, err error) {
 	fetchesBeforeToken := iss.countFetches()
 	for {

@@ -26,7 +26,7 @@ func startAuthenticator(t *testing.T, idp *fakeIssuer) *Authenticator {
 	return auth
 }
 
-// checkFetches checks that the key set was requested at most limit times since the last count.
+// checkFetches checks that the key set was requested at most limit times since the last call of idp.takeFetchCount.
 func checkFetches(t *testing.T, idp *fakeIssuer, cause string, limit int) {
 	t.Helper()
 	if n := idp.takeFetchCount(); n > limit {
@@ -98,7 +98,7 @@ func TestIssuerThatIsDownAtStartCauses503UntilItRecovers(t *testing.T) {
 		idp := newFakeIssuer(t)
 		idp.setDown(true)
 		auth := startAuthenticator(t, idp)
-		for range 20 { // more than the rate limit allows
+		for range 20 { // more attempts than the rate limit on key fetches allows
 			_, err := auth.Identify(t.Context(), idp.adminToken(nil))
 			if coded := bulkhead.AsError(err); errorCode(err) != codeUnavailable || coded.Status() != 503 || coded.RetryAfter <= 0 {
 				t.Fatalf("error on the admin API = %v, want a retryable 503", err)
@@ -163,7 +163,8 @@ func TestUnknownKeysCauseOnlyALimitedRateOfFetches(t *testing.T) {
 			t.Errorf("results of the forged tokens = %v", results)
 		}
 
-		// A real new key must not be reported as invalid merely because the limit is exhausted.
+		// A token signed with a genuine new key must not be reported as invalid merely because the rate limit on
+		// key fetches is exhausted.
 		idp.rotate(newKey(t, "ES256"))
 		checkToken(t, auth, "new key while fetches are limited", idp.adminToken(nil), codeUnavailable)
 		time.Sleep(onDemandFetchInterval)
@@ -199,7 +200,8 @@ func TestConcurrentRequestsShareOneFetchEvenIfSomeAreCanceled(t *testing.T) {
 					t.Errorf("request %d: %v", i, err)
 				}
 			})
-			synctest.Wait() // The first request, which is canceled later, thus starts the fetch.
+			// Waiting here ensures that the key fetch is started by the first request, which is canceled later.
+			synctest.Wait()
 		}
 
 		cancel()

@@ -55,8 +55,8 @@ func newIdentity(iss *issuer, claims *tokenClaims, keyGeneration uint64) *identi
 	return id
 }
 
-// claimedTenants returns the values of the tenant claim. A claim without a usable value yields an ID that
-// matches no tenant, because only a missing claim may leave the token unrestricted.
+// claimedTenants returns the tenants that the token names in the claim claimName. A claim without a usable value
+// yields an ID that matches no tenant, because only a missing claim may leave the token unrestricted.
 func claimedTenants(claims *tokenClaims, claimName string) []bulkhead.TenantID {
 	var tenants []bulkhead.TenantID
 	for _, name := range claims.listClaim(claimName) {
@@ -84,7 +84,8 @@ func (id *identity) userNameForUsageRecords() string {
 	return string(id.userID)
 }
 
-// tenantsSelectedByRule returns the tenants to which a rule with the given Tenant and TenantClaim fields applies.
+// tenantsSelectedByRule returns the tenants to which a configured access rule with the given Tenant and TenantClaim
+// fields applies.
 func (id *identity) tenantsSelectedByRule(tenant string, fromClaim bool) []bulkhead.TenantID {
 	if fromClaim {
 		return id.claimedTenants
@@ -95,7 +96,8 @@ func (id *identity) tenantsSelectedByRule(tenant string, fromClaim bool) []bulkh
 	return []bulkhead.TenantID{bulkhead.TenantID(tenant)}
 }
 
-// principal returns the user with the roles on the platform and in the tenants that currently exist.
+// principal returns the access.Principal for id, with the user's roles on the platform and in the tenants that
+// currently exist.
 func (a *Authenticator) principal(id *identity) access.Principal {
 	principal := access.Principal{
 		Subject:       id.subject,

@@ -177,7 +177,7 @@ func TestOnlyVerifiedAndPrintableEmailAddressesAreUsed(t *testing.T) {
 		name        string
 		claims      jsonObject
 		email       string
-		receiptName string // empty if receipts must use the user's ID
+		receiptName string // user name expected in usage records; empty if they must use the user's ID
 	}{
 		{"verified", jsonObject{}, ann, ann},
 		{"verification not stated", jsonObject{"email_verified": nil}, ann, ann},

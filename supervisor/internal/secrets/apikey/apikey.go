@@ -17,7 +17,7 @@ import (
 	"math/big"
 )
 
-// Prefix starts every key.
+// Prefix starts every API key.
 const Prefix = "bh_"
 
 const (

@@ -109,7 +109,7 @@ func FuzzParseKey(f *testing.F) {
 		if len(key) != Len || !bytes.HasPrefix(key, []byte(Prefix)) {
 			t.Fatalf("accepted %q", key)
 		}
-		for i := range key { // a single wrong character never passes
+		for i := range key { // changing any one character must make the key invalid
 			other := bytes.Clone(key)
 			other[i] ^= 1
 			if ParseKey(other) == nil {

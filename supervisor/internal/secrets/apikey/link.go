@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-// LinkPrefix starts every link token.
+// LinkPrefix starts the token of every one-time link that delivers an API key (see Link).
 const LinkPrefix = "bhl_"
 
 const (
-	linkIDLen = 20 // lowercase hex digits of the key ID
+	linkIDLen = 20 // number of lowercase hex digits of the API key's ID in a link token
 
 	// LinkLen is the length of a link token in bytes.
 	LinkLen = len(LinkPrefix) + linkIDLen + encodedSecretLen + checksumLen

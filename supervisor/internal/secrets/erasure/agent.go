@@ -34,8 +34,9 @@ type AgentConfig struct {
 type Agent struct {
 	cfg AgentConfig
 
-	// These two fields belong to eraseRestoredTenants and are used only by the goroutine of Run.
-	lastRestoreScan            time.Time // time of the last scan
+	// These two fields track the scans for erased tenants that a backup has restored (see eraseRestoredTenants).
+	// They are used only by the goroutine of Run.
+	lastRestoreScan            time.Time // time of the last scan for restored tenants
 	snapshotRestoresAtLastScan uint64    // how many Raft snapshots had been restored when the last scan succeeded
 
 	mu            sync.Mutex
@@ -45,8 +46,8 @@ type Agent struct {
 const (
 	maxConcurrentTasks  = 4               // maximum number of tenants that are processed concurrently
 	taskTimeout         = 5 * time.Minute // only guards against a task that hangs
-	taskRetryDelay      = 2 * time.Second // before a failed task is attempted again
-	restoreScanInterval = time.Minute     // between scans for erased tenants that a backup has restored
+	taskRetryDelay      = 2 * time.Second // delay before a failed task is attempted again
+	restoreScanInterval = time.Minute     // time between scans for erased tenants that a backup has restored
 )
 
 // NewAgent returns an Agent. Call Run to start it.
@@ -68,8 +69,8 @@ func (a *Agent) Run(ctx context.Context) {
 	reconcileOnChange(ctx, a.cfg.Watch, a.reconcile)
 }
 
-// reconcile runs all tasks that are due. It processes several tenants concurrently, so that a task that
-// hangs does not delay the others.
+// reconcile performs this node's pending steps of all tenant erasures. It processes several tenants concurrently,
+// so that a task that hangs does not delay the others.
 func (a *Agent) reconcile(ctx context.Context) {
 	view := a.cfg.Cluster.State().View()
 	var tasks sync.WaitGroup
@@ -123,8 +124,8 @@ func (a *Agent) hasWork(view *state.View, erasure *command.Erasure) bool {
 }
 
 // lacksTombstoneForDestroyedShare reports whether this node must still record that the tenant's key share was
-// destroyed. That is the case if the node joined or got a new disk after the erasure had passed StepShred. The
-// record (tombstone) prevents a backup from restoring the share to this node.
+// destroyed. That is the case if the node joined or got a new disk after the erasure had passed the step that
+// destroys key shares (StepShred). The record (tombstone) prevents a backup from restoring the share to this node.
 func (a *Agent) lacksTombstoneForDestroyedShare(erasure *command.Erasure) bool {
 	return stepIndex(erasure.Step) > stepIndex(command.StepShred) && len(erasure.ShareID) > 0 &&
 		!hasTombstone(a.cfg.Shares, erasure.Tenant, erasure.ShareID)
@@ -145,7 +146,9 @@ func (a *Agent) performStep(ctx context.Context, view *state.View, erasure *comm
 	switch erasure.Step {
 	case command.StepDrain:
 		if hasTombstone(a.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
-			return a.confirmStep(ctx, erasure) // the journal came back with a disk image, and no worker can decrypt it
+			// The tenant's key is already destroyed, so no worker could decrypt a usage journal that was restored
+			// from a disk image, and there is nothing to collect.
+			return a.confirmStep(ctx, erasure)
 		}
 		if err := a.cfg.Tenants.Drain(ctx, erasure.Tenant); err != nil {
 			return fmt.Errorf("drain %s: %w", erasure.Tenant, err)
@@ -189,7 +192,8 @@ func (a *Agent) destroyDataWithAudit(ctx context.Context, erasure *command.Erasu
 		event.Result = audit.Failed
 	}
 	if auditErr := recordEvent(ctx, a.cfg.Audit, log, event); err == nil && auditErr != nil {
-		return fmt.Errorf("record the outcome: %w", auditErr) // the step is repeated, which is safe
+		// The error causes the erasure step to be repeated, which is safe.
+		return fmt.Errorf("record the outcome: %w", auditErr)
 	}
 	return err
 }
@@ -197,7 +201,7 @@ func (a *Agent) destroyDataWithAudit(ctx context.Context, erasure *command.Erasu
 // destroyData destroys the key share, which makes all of the tenant's data undecryptable, and then
 // deletes the files.
 func (a *Agent) destroyData(ctx context.Context, tenant bulkhead.TenantID, share []byte) error {
-	if len(share) > 0 { // a tenant whose worker never started has no share
+	if len(share) > 0 { // a tenant whose worker never started has no key share
 		if err := a.cfg.Shares.Destroy(tenant, share); err != nil {
 			return fmt.Errorf("destroy the key share of %s: %w", tenant, err)
 		}
@@ -208,8 +212,9 @@ func (a *Agent) destroyData(ctx context.Context, tenant bulkhead.TenantID, share
 	return nil
 }
 
-// purgeSnapshots rewrites this node's Raft log and snapshots, once for all erasures that are waiting for
-// it. view must have been taken before the call, so that the rewrite drops all data deleted in view.
+// purgeSnapshots rewrites this node's Raft log and snapshots, once for all erasures that are waiting for this
+// rewrite to remove their tenants' data. view must have been taken before the call, so that the rewrite drops all
+// data deleted in view.
 func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
 	var waiting []command.Erasure
 	for _, erasure := range view.Erasures() {
@@ -276,8 +281,8 @@ func (a *Agent) eraseAgain(ctx context.Context, id bulkhead.TenantID) error {
 // NewID returns a new random ID for an erasure.
 func NewID() string { return "era_" + strings.ToLower(rand.Text()) }
 
-// shareIDOf returns the ID of the key share that an erasure destroys. Until StepShred it uses the tenant's
-// record, because the tenant may get its first share after the erasure has begun.
+// shareIDOf returns the ID of the key share that an erasure destroys. Until the destruction step (StepShred) it
+// reads the ID from the tenant's record, because the tenant may get its first share after the erasure has begun.
 func shareIDOf(view *state.View, erasure *command.Erasure) []byte {
 	if t, ok := view.Tenant(erasure.Tenant); ok && len(t.ShareID) > 0 && stepIndex(erasure.Step) <= stepIndex(command.StepShred) {
 		return t.ShareID

@@ -32,14 +32,14 @@ func (d *Driver) blockedReason(view *state.View, erasure *command.Erasure) strin
 // operator has agreed to proceed without them. A healthy worker commits them sooner.
 const waitBeforeAcceptingReceiptLoss = 30 * time.Second
 
-// drainBlockedReason returns why the step that stops the tenant's worker and collects its last receipts
-// (StepDrain) cannot complete, or "" if it can. Only the tenant's current node must confirm the step, because it
-// has taken over the journals of all earlier nodes. Other nodes may still run a replaced worker, which EraseFiles
-// kills.
+// drainBlockedReason returns why the step that stops the tenant's worker and collects its last receipts (StepDrain)
+// cannot complete, or "" if it can. Only the tenant's current node must confirm the step, because it has taken over
+// the receipt journals of all nodes that hosted the tenant before. Those nodes may still run an outdated worker,
+// which EraseFiles kills later.
 func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) string {
 	t, ok := view.Tenant(erasure.Tenant)
 	if !ok || t.Epoch == 0 || hasTombstone(d.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
-		return "" // the tenant has no receipts, or they can no longer be decrypted
+		return "" // the tenant has no usage receipts, or they can no longer be decrypted
 	}
 	if erasure.AcceptLoss && d.cfg.Now().Sub(time.UnixMilli(erasure.StepAt)) >= waitBeforeAcceptingReceiptLoss {
 		return ""
@@ -53,9 +53,10 @@ func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) 
 	return ""
 }
 
-// retentionBlockedReason returns why StepRetain cannot complete, or "". The retention period is over once
-// either the state's clock or the local clock has passed it, because the state's clock does not advance in
-// an idle cluster.
+// retentionBlockedReason returns why the step that waits for the retention period and any legal hold (StepRetain)
+// cannot complete, or "". The retention period is over once either the replicated state's clock (the time of the
+// last applied command) or the local clock has passed it, because the state's clock does not advance in an idle
+// cluster.
 func (d *Driver) retentionBlockedReason(view *state.View, erasure *command.Erasure) string {
 	if reason, held := view.LegalHold(erasure.Tenant); held {
 		return "legal hold: " + reason
@@ -66,7 +67,7 @@ func (d *Driver) retentionBlockedReason(view *state.View, erasure *command.Erasu
 	return ""
 }
 
-// unconfirmedReason names the members that have not confirmed the current step, or returns "" if all have.
+// unconfirmedReason names the cluster members that have not confirmed the current step, or returns "" if all have.
 func (d *Driver) unconfirmedReason(view *state.View, erasure *command.Erasure) string {
 	var missing []string
 	for _, node := range view.Nodes() {

@@ -30,7 +30,7 @@ type Certificate struct {
 	Nodes     []NodeConfirmation `json:"nodes"`
 	// hash of the destroyed key share; empty if the tenant never stored encrypted data
 	Share       string    `json:"share,omitempty"`
-	DataKey     string    `json:"data_key,omitempty"` // hash of the deleted wrapped data key
+	DataKey     string    `json:"data_key,omitempty"` // hash of the tenant's deleted data key, in its encrypted form
 	KeysRevoked int       `json:"keys_revoked"`
 	Export      string    `json:"export,omitempty"` // hash of the archive that was exported before the destruction
 	Usage       []Total   `json:"usage"`            // usage totals that remain in the billing records
@@ -45,7 +45,7 @@ type CompletedStep struct {
 	At   time.Time `json:"at"`
 }
 
-// NodeConfirmation is a node's confirmation of its part of a step.
+// NodeConfirmation is a node's confirmation that it has completed its part of an erasure step.
 type NodeConfirmation struct {
 	Node string    `json:"node"`
 	Step string    `json:"step"`
@@ -59,7 +59,7 @@ type Total struct {
 	Requests     int64  `json:"requests"`
 	InputTokens  int64  `json:"input_tokens"`
 	OutputTokens int64  `json:"output_tokens"`
-	Cost         string `json:"cost"` // decimal
+	Cost         string `json:"cost"` // total cost as a decimal number
 }
 
 // AuditHead identifies the tenant's audit log at the time of the certificate.

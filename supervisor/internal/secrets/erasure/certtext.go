@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// certificateHeading is the first line of every certificate.
+// certificateHeading is the first line of every certificate that attests a tenant's erasure.
 const certificateHeading = "Bulkhead certificate of destruction v1"
 
 // Text returns the canonical text that is signed: a heading, followed by one line per field in the form
@@ -106,8 +106,8 @@ func parseText(text string) (*Certificate, error) {
 	return c, nil
 }
 
-// appendElement appends a zero element to the named list and returns a pointer to it. It returns nil if
-// there is no such list.
+// appendElement appends a zero element to the certificate's list field with the given name and returns a pointer to
+// it. It returns nil if there is no such list.
 func (c *Certificate) appendElement(name string) any {
 	switch name {
 	case "step":

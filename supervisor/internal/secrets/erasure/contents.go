@@ -31,7 +31,7 @@ func writeTenantManifests(w io.Writer, view *state.View, id bulkhead.TenantID) e
 	}
 	for i := range objects {
 		if s, ok := objects[i].Spec.(manifest.CredentialHolder); ok {
-			objects[i].Spec = s.WithSecret(nil) // a sealed credential is useless outside this cluster
+			objects[i].Spec = s.WithSecret(nil) // an encrypted credential is useless outside this cluster
 		}
 	}
 	return documents.Write(w, objects)
@@ -71,7 +71,7 @@ func formatTime(ms int64) string {
 	return fromUnixMilli(ms).Format(time.RFC3339)
 }
 
-// usageLine is a ledger row in the format of the export.
+// usageLine is a row of the usage ledger as it is written to a tenant's data export.
 type usageLine struct {
 	Project       string         `json:"project"`
 	Env           string         `json:"env"`
@@ -111,11 +111,13 @@ func writeUsage(w io.Writer, usage Usage, id bulkhead.TenantID) (err error) {
 }
 
 const (
-	maxReceiptSize  = 1 << 20 // limits a receipt with its logged content, in bytes, because workers are not trusted
-	defaultPageSize = 200_000 // number of receipts requested per query
+	// Maximum bytes of one request log entry (receipt), including the logged request and response; workers are not
+	// trusted to limit it.
+	maxReceiptSize  = 1 << 20
+	defaultPageSize = 200_000 // number of request log entries requested per query
 )
 
-// requestLogPager copies a tenant's request log, page by page from the newest receipt to the oldest. It
+// requestLogPager copies a tenant's request log, page by page from the newest entry (receipt) to the oldest. It
 // queries the tenant's worker, which is the only process that can decrypt the log.
 type requestLogPager struct {
 	client    *http.Client
@@ -125,7 +127,7 @@ type requestLogPager struct {
 	beforeSeq uint64 // sequence number of the last copied receipt, or 0 before the first
 }
 
-// copyAll copies the whole log.
+// copyAll copies the tenant's whole request log to w.
 func (p *requestLogPager) copyAll(ctx context.Context, w io.Writer) (err error) {
 	p.out = w
 	for more := true; more && err == nil; {
@@ -134,7 +136,7 @@ func (p *requestLogPager) copyAll(ctx context.Context, w io.Writer) (err error) 
 	return err
 }
 
-// copyPage copies one page and reports whether there may be another.
+// copyPage copies one page of the request log and reports whether there may be another.
 func (p *requestLogPager) copyPage(ctx context.Context) (more bool, err error) {
 	target := "http://worker/logs?content=true&limit=" + strconv.Itoa(p.pageSize)
 	if p.beforeSeq != 0 {
@@ -157,8 +159,8 @@ func (p *requestLogPager) copyPage(ctx context.Context) (more bool, err error) {
 	return n == p.pageSize && p.beforeSeq > 1, err
 }
 
-// copyReceipts copies the receipts of one response and returns their number. It verifies that they belong
-// to the tenant and are in descending order.
+// copyReceipts copies the request log entries (receipts) in one response of the worker and returns their number. It
+// verifies that they belong to the tenant and are in descending order.
 func (p *requestLogPager) copyReceipts(r io.Reader) (n int, err error) {
 	in := bufio.NewScanner(r)
 	in.Buffer(make([]byte, 4<<10), maxReceiptSize)

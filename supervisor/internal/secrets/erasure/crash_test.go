@@ -41,7 +41,8 @@ func (st *scenario) start(t testing.TB) *sim {
 	return s
 }
 
-// faultStride returns the step between injected faults: every operation, or every nth under -short.
+// faultStride returns the distance between the simulated operations at which a test injects faults: 1 normally, and
+// n under -short.
 func faultStride(n int) int {
 	if testing.Short() {
 		return n
@@ -96,7 +97,8 @@ func TestErasureCompletesDespiteAnyTwoCrashes(t *testing.T) {
 	}
 }
 
-// The test repeats the erasure many times, and each time places the legal hold before a different operation.
+// The test repeats the erasure many times, and each time places a legal hold (an order that forbids deleting the
+// tenant's data) before a different simulated operation.
 func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
 	for _, st := range scenarios() {
 		t.Run(st.name, func(t *testing.T) {

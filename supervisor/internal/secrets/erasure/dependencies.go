@@ -21,10 +21,10 @@ type Cluster interface {
 	State() *state.State
 }
 
-// Watcher signals changes of the state.
+// Watcher signals changes of the replicated state.
 type Watcher interface {
-	// Watch returns a channel that receives a value after changes of the state, and a
-	// function that ends the watch.
+	// Watch returns a channel that receives a value after changes of the replicated state, and a function that ends
+	// the watch.
 	Watch() (changed <-chan struct{}, stop func())
 }
 
@@ -37,21 +37,20 @@ type AuditRecorder interface {
 // Shares is this node's store of key shares; see shares.Store. A key share is a per-tenant secret without which
 // the tenant's data cannot be decrypted.
 type Shares interface {
-	// Destroy makes the tenant's share unreadable in memory and on disk, and durably
-	// stores a tombstone. It does so even if the share is not on this node, to keep it
-	// from arriving later.
+	// Destroy makes the tenant's key share unreadable in memory and on disk, and durably stores a tombstone (a
+	// record of the destruction). It does so even if the share is not on this node, to keep it from arriving later.
 	Destroy(tenant bulkhead.TenantID, id []byte) error
-	// Destroyed reports whether this node has the share's tombstone, and when the share
-	// was destroyed. It does no I/O.
+	// Destroyed reports whether this node has the key share's tombstone, and when the share was destroyed. It does
+	// no I/O.
 	Destroyed(tenant bulkhead.TenantID, id []byte) (time.Time, bool)
 }
 
 // Tenants stops the workers and deletes the files of this node; see tenants.Manager.
 // Both methods are idempotent.
 type Tenants interface {
-	// Drain stops the tenant's worker without losing receipts. When it returns nil, no process of the tenant
-	// is running on this node, and all receipts signed on this node are in the ledger. It may start a worker
-	// once to commit earlier receipts.
+	// Drain stops the tenant's worker without losing usage receipts. When it returns nil, no process of the tenant
+	// is running on this node, and all receipts signed on this node are in the ledger. It may start a worker once
+	// to commit earlier receipts.
 	Drain(ctx context.Context, tenant bulkhead.TenantID) error
 	// EraseFiles kills the tenant's worker and durably deletes the tenant's journal, request log and replicas
 	// from this node's disk. When it returns nil, no process of the tenant is running on this node and none
@@ -61,14 +60,14 @@ type Tenants interface {
 
 // Snapshots rewrites this node's Raft log and snapshots.
 type Snapshots interface {
-	// Purge returns nil once log and snapshots contain nothing older than the state at
-	// the time of the call.
+	// Purge returns nil once log and snapshots contain nothing older than the replicated state at the time of the
+	// call.
 	Purge(ctx context.Context) error
 }
 
 // Actions of the audit events that this package records.
 const (
-	ActionErased   = "tenant.erased"   // a step of an erasure
+	ActionErased   = "tenant.erased"   // a step of a tenant's erasure was performed
 	ActionRestored = "tenant.restored" // a backup has restored a tenant whose data was destroyed
 )
 
@@ -76,9 +75,10 @@ const (
 	// reasonErasedAgainAfterRestore is the reason given for erasing a tenant again after a backup has restored it.
 	reasonErasedAgainAfterRestore = "restored from a backup after its erasure"
 
-	auditTimeout      = 10 * time.Second // maximum time to commit an audit event
-	proposeTimeout    = 20 * time.Second
-	reconcileInterval = time.Second            // maximum time between two checks, in case nothing signals a change
+	auditTimeout   = 10 * time.Second // maximum time to commit an audit event
+	proposeTimeout = 20 * time.Second
+	// Maximum time between two checks of the erasures' progress, in case nothing signals a change.
+	reconcileInterval = time.Second
 	minReconcileGap   = 100 * time.Millisecond // limits the rate of reconciliation in a busy cluster
 )
 
@@ -94,7 +94,8 @@ func inProgress(erasure *command.Erasure) bool { return erasure.Step != command.
 // stepIndex returns the position of a step in stepSequence, or -1 if the step is unknown.
 func stepIndex(step string) int { return slices.Index(stepSequence, step) }
 
-// hasTombstone reports whether this node has a tombstone for the share. It returns false for an empty ID.
+// hasTombstone reports whether this node has a tombstone (a record of destruction) for the key share. It returns
+// false for an empty ID.
 func hasTombstone(s Shares, tenant bulkhead.TenantID, id []byte) bool {
 	if len(id) == 0 {
 		return false
@@ -119,8 +120,8 @@ func isStateConflict(err error) bool {
 	return errors.As(err, &e) && (e.Kind == bulkhead.Conflict || e.Kind == bulkhead.NotFound)
 }
 
-// reconcileOnChange calls reconcile after every change of the state and at least every reconcileInterval,
-// until ctx is canceled. It pauses for minReconcileGap between calls.
+// reconcileOnChange calls reconcile after every change of the replicated state and at least every
+// reconcileInterval, until ctx is canceled. It pauses for minReconcileGap between calls.
 func reconcileOnChange(ctx context.Context, w Watcher, reconcile func(context.Context)) {
 	changed, stop := w.Watch()
 	defer stop()

@@ -30,12 +30,12 @@ type DriverConfig struct {
 	Leadership Leadership
 	Shares     Shares
 	Signer     note.Signer      // signs certificates
-	Now        func() time.Time // clock for the retention period; defaults to time.Now
+	Now        func() time.Time // clock that decides when the wait before data is destroyed ends; defaults to time.Now
 	Audit      AuditRecorder    // nil disables audit records
 	Log        *zap.Logger      // nil disables logging
 }
 
-// Driver advances erasures from step to step while its node is the leader.
+// Driver advances the erasures (permanent deletions) of tenants from step to step while its node is the leader.
 type Driver struct{ cfg DriverConfig }
 
 // NewDriver returns a Driver. Call Run to start it.
@@ -90,7 +90,9 @@ func (d *Driver) tryAdvance(ctx context.Context, erasure *command.Erasure) (adva
 		cmd.Next = command.StepExport
 	case command.StepExport:
 		cmd.Next = command.StepRetain
-		cmd.ExportLost = erasure.Recipient != "" && len(erasure.ExportSHA256) == 0 // only possible if the share is already destroyed
+		// The erasure can pass this step without the requested export only if the tenant's key share is already
+		// destroyed.
+		cmd.ExportLost = erasure.Recipient != "" && len(erasure.ExportSHA256) == 0
 	case command.StepRetain:
 		cmd.Next = command.StepShred
 	case command.StepShred:

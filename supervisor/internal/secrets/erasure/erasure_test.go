@@ -69,13 +69,15 @@ func TestErasureWaitsForTenantsNewNodeAfterFailover(t *testing.T) {
 	if p := s.erasure(); p.Step != command.StepShred {
 		t.Fatalf("after n2 took over: %+v", p)
 	}
-	s.nodes[0].down, s.nodes[0].hasUncommittedReceipts = false, false // n2 has committed the receipts in n1's journal
+	// Node n2 has committed the usage receipts that node n1 left behind.
+	s.nodes[0].down, s.nodes[0].hasUncommittedReceipts = false, false
 	s.runUntilErased(20)
 }
 
 func TestAcceptingLossOfUsageRecordsUnblocksErasureAndIsStatedInCertificate(t *testing.T) {
 	s := newSim(t, 3)
-	s.nodes[0].unreadableJournal, s.nodes[0].hasUncommittedReceipts = true, false // a journal that no worker can open
+	// The node has a usage journal that no worker can open.
+	s.nodes[0].unreadableJournal, s.nodes[0].hasUncommittedReceipts = true, false
 	s.beginErasure()
 	s.runRounds(5)
 	if p := s.erasure(); p.Step != command.StepDrain {
@@ -111,8 +113,8 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.certificates, s.deletedAtIndex = map[string]bool{}, 0
-		s.nodes[1].hasFiles = true          // the files came back with a disk image
-		s.nodes[0].unreadableJournal = true // so did a journal that no worker can decrypt
+		s.nodes[1].hasFiles = true          // simulate that a restored disk image brought the tenant's files back
+		s.nodes[0].unreadableJournal = true // simulate a restored usage journal that no worker can decrypt
 		for range 30 {
 			if p := s.erasure(); p.Step == command.StepDone {
 				break

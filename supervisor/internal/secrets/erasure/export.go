@@ -45,7 +45,7 @@ type Usage interface {
 // Exporter writes encrypted archives of a tenant's data. It is safe for concurrent use.
 type Exporter struct {
 	cfg      ExporterConfig
-	pageSize int // number of receipts requested per query
+	pageSize int // number of request log entries requested per query
 }
 
 // NewExporter returns an Exporter.
@@ -54,7 +54,7 @@ func NewExporter(cfg ExporterConfig) *Exporter { return &Exporter{cfg, defaultPa
 // VerifierKey returns the public key that verifies certificates, in the format for VerifyCertificate.
 func (e *Exporter) VerifierKey() string { return e.cfg.VerifierKey }
 
-// Approximate sizes in an archive, for EstimateSize.
+// Approximate sizes in bytes of the parts of a tenant's export archive, for EstimateSize.
 const (
 	estimatedBytesPerRequest    = 900
 	estimatedBytesPerAuditEvent = 700

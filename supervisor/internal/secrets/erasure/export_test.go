@@ -27,7 +27,7 @@ import (
 // loggedText has the maximum combined length of a logged request and its response.
 var loggedText = strings.Repeat("said ", 128<<10/5)
 
-// fakeWorker serves n receipts, newest first, as a worker does.
+// fakeWorker serves receiptCount request log entries (receipts), newest first, as a tenant's worker process does.
 type fakeWorker struct {
 	receiptCount      int
 	abortAfterLines   int  // if positive, the connection is aborted after this many lines of a response

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// sim simulates a cluster of fake nodes that share one real state machine. Every side effect and proposal
-// of their drivers and agents is a numbered operation, at which a test can inject a fault.
+// sim simulates a cluster of fake nodes that share one real state machine. Every side effect and proposal of their
+// erasure drivers and agents is a numbered operation, at which a test can inject a fault.
 type sim struct {
 	t            testing.TB
 	mu           sync.Mutex
@@ -42,7 +42,7 @@ type sim struct {
 	wantRevokedKeys int // number of API keys that the erasure is expected to revoke
 	certificates    map[string]bool
 	auditEvents     []string // recorded audit events, as "OP PHASE ACTION"
-	deletedAtIndex  uint64   // Raft index at which the tenant was deleted from the state
+	deletedAtIndex  uint64   // Raft index at which the tenant was deleted from the replicated state
 }
 
 // fault is a failure that is injected at an operation.
@@ -60,29 +60,29 @@ const (
 
 var errSim = errors.New("simulated failure")
 
-// simNode is a simulated node. Its disk and worker survive a crash; its agent and driver are recreated.
+// simNode is a simulated node. Its disk and worker survive a crash; its erasure Agent and Driver are recreated.
 type simNode struct {
 	*sim
 	id      string
-	down    bool // the node is skipped in every round
-	crashed bool // the node has crashed and restarts at the end of its turn
+	down    bool // the node is down and takes no part in the simulation
+	crashed bool // the node has crashed and restarts at the end of its turn in the simulation round
 	agent   *Agent
 	driver  *Driver
 
 	hasShare, hasFiles, hasWorker bool // whether the node still has the tenant's key share, files and worker process
 	shareID                       []byte
 	tombstones                    map[string]bool
-	hasUncommittedReceipts        bool   // the node has receipts that are not in the ledger
-	unreadableJournal             bool   // the node has a journal that no worker can decrypt
+	hasUncommittedReceipts        bool   // the node has usage receipts that are not in the cluster's ledger yet
+	unreadableJournal             bool   // the node has a usage journal that no worker can decrypt
 	filesErased                   bool   // EraseFiles has run
-	purgedAtIndex                 uint64 // state index at the last rewrite of the Raft log and snapshots
+	purgedAtIndex                 uint64 // Raft index at the last rewrite of the Raft log and snapshots
 }
 
 const tenantName = bulkhead.TenantID("acme")
 
 func shareID() []byte { s := sha256.Sum256([]byte("share")); return s[:] }
 
-// newSim returns a cluster of the given size with the tenant acme running on n1.
+// newSim returns a cluster with the given number of nodes and the tenant "acme" running on node n1.
 func newSim(t testing.TB, nodes int) *sim {
 	s := newEmptySim(t, nodes)
 	s.mustApply(&command.Apply{Upsert: tenantObjects()})
@@ -156,7 +156,7 @@ func (s *sim) join(id string) {
 	s.mustApply(&command.JoinNode{Token: token, Node: newClusterMember(id)})
 }
 
-// start creates a new agent and driver, as a restarted process would.
+// start creates a new erasure Agent and Driver for the node, as a restarted process would.
 func (n *simNode) start() {
 	var err error
 	watch := noWatch{}
@@ -284,7 +284,8 @@ func (n *simNode) Record(_ context.Context, log string, e audit.Event) error {
 	})
 }
 
-// requireDestructionAllowed fails the test unless the state currently allows the tenant's data to be destroyed.
+// requireDestructionAllowed fails the test unless the replicated state currently allows the tenant's data to be
+// destroyed.
 func (n *simNode) requireDestructionAllowed(action string) {
 	n.t.Helper()
 	p, ok := n.state.View().Erasure(tenantName)

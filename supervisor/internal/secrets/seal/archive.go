@@ -8,9 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// ArchiveKey returns the encryption key, of KeySize bytes, for a tenant's file in the usage archive. The
-// key depends on the file's random salt, so destroying the salt makes the file unreadable even with
-// the cluster key.
+// ArchiveKey returns the encryption key, of KeySize bytes, for a tenant's file of archived usage data. The key
+// depends on the file's random salt, so destroying the salt makes the file unreadable even with the cluster key.
 func (b *Box) ArchiveKey(tenant bulkhead.TenantID, salt []byte) ([]byte, error) {
 	key, err := hkdf.Key(sha256.New, b.keys.Load().auditSecret, salt, "bulkhead/archive/v1\x00"+string(tenant), KeySize)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // KeySize is the length of the cluster key and of a data key in bytes.
 const KeySize = 32
 
-// sealVersion is the first byte of a sealed credential.
+// sealVersion is the first byte of an encrypted (sealed) credential, and identifies its format.
 const sealVersion = 1
 
 // maxSealedSize is the maximum size of a sealed credential in bytes. Certificates and
@@ -36,7 +36,7 @@ type Box struct {
 // keyRing holds the keys derived from the loaded cluster keys. The first entry of each list belongs to
 // the current cluster key and encrypts; the others belong to earlier keys and only decrypt.
 type keyRing struct {
-	wrappingKeys []Root            // wrap the tenants' data keys
+	wrappingKeys []Root            // encrypt the keys with which the tenants' data is encrypted
 	privateKeys  []hpke.PrivateKey // decrypt sealed credentials
 	auditSecret  []byte            // secret from which the audit signing keys are derived; unchanged by key rotation
 }
@@ -78,7 +78,8 @@ func (b *Box) Load(key []byte) error {
 	return nil
 }
 
-// add derives the keys for one line of a key file and appends them to r. It returns the line's audit secret.
+// add derives the keys for one line of a key file and appends them to r. It returns the line's audit secret, from
+// which the keys that sign audit logs are derived.
 func (r *keyRing) add(cluster string, line []byte) (audit []byte, err error) {
 	derive := func(key []byte, purpose string) (out []byte) {
 		if err == nil {
@@ -107,9 +108,9 @@ func (r *keyRing) add(cluster string, line []byte) (audit []byte, err error) {
 	return audit, nil
 }
 
-// NextKeyFile returns the content of a key file for a key rotation: a new key, followed by the first
-// key of current, which Source.Load returned. The new key's line also carries the audit secret, so that
-// existing signatures can still be verified after the old key has been removed.
+// NextKeyFile returns the content of a key file for a key rotation: a new key, followed by the first key of
+// current, which Source.Load returned. The new key's line also carries the secret from which the audit log's
+// signing key is derived, so that existing signatures can still be verified after the old key has been removed.
 func (b *Box) NextKeyFile(current []byte) ([]byte, error) {
 	keys, err := parseKeyList(current)
 	if err != nil {
@@ -175,9 +176,9 @@ func Seal(pub []byte, context string, plain []byte) ([]byte, error) {
 	return append([]byte{sealVersion}, sealed...), nil
 }
 
-// CredentialContext returns the context for sealing a provider's credential. tenant is
-// empty for a provider of the platform. Names contain no slash, so every provider has
-// its own context.
+// CredentialContext returns the context string that binds the encryption (see Seal) of a provider's credential to
+// that provider. tenant is empty for a provider of the platform. Names contain no slash, so every provider has its
+// own context.
 func CredentialContext(tenant bulkhead.TenantID, provider string) string {
 	return "credential/" + string(tenant) + "/" + provider
 }

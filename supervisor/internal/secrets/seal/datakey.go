@@ -27,8 +27,8 @@ func ShareID(share []byte) []byte {
 	return id[:]
 }
 
-// NewDataKey returns a new data key for a tenant, and its wrapped form for the
-// replicated state. Unwrapping needs both the cluster key and the share.
+// NewDataKey returns a new key for encrypting a tenant's data, and its wrapped (encrypted) form for the replicated
+// state. Unwrapping needs both the cluster key and the key share.
 func (b *Box) NewDataKey(ctx context.Context, tenant bulkhead.TenantID, share []byte) (key, wrapped []byte, err error) {
 	innerCipher, aad, err := b.shareCipher(tenant, share)
 	if err != nil {
@@ -66,8 +66,8 @@ func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 	return key, nil
 }
 
-// decryptWithClusterKey removes the outer encryption of a wrapped data key. It also returns the index of the
-// cluster key that succeeded; 0 is the current key.
+// decryptWithClusterKey removes the outer of the two encryptions of a tenant's data key; the inner one uses the
+// tenant's key share. It also returns the index of the cluster key that succeeded; 0 is the current key.
 func (b *Box) decryptWithClusterKey(ctx context.Context, wrapped, aad []byte) (inner []byte, keyIndex int, err error) {
 	for i, root := range b.keys.Load().wrappingKeys {
 		if inner, err = root.Decrypt(ctx, wrapped, aad); err == nil {
@@ -88,8 +88,8 @@ func (b *Box) RewrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 	return b.keys.Load().wrappingKeys[0].Encrypt(ctx, inner, aad)
 }
 
-// dataKeyAAD returns the additional authenticated data for both encryptions of a data key. The encoding
-// is unambiguous because a tenant name contains no NUL and a share ID has a fixed length.
+// dataKeyAAD returns the additional authenticated data for both encryptions of a data key. The encoding is
+// unambiguous because a tenant name contains no NUL and a key share ID has a fixed length.
 func (b *Box) dataKeyAAD(tenant bulkhead.TenantID, shareID []byte) []byte {
 	aad := append([]byte("bulkhead/data-key/v1\x00"+string(tenant)+"\x00"), shareID...)
 	return append(aad, b.cluster...)

@@ -54,7 +54,8 @@ func TestDataKeyDecryptsOnlyWithMatchingTenantClusterKeyAndKeyShare(t *testing.T
 	}
 }
 
-// An attacker with a snapshot and the cluster key can remove only the outer encryption.
+// A tenant's data key is encrypted twice: with the tenant's key share and then with the cluster key. An attacker
+// with a Raft snapshot and the cluster key can remove only the outer encryption.
 func TestClusterKeyWithoutShareDoesNotRevealDataKey(t *testing.T) {
 	box1, share := testBox(t, "one", 1), NewShare()
 	key, wrapped, err := box1.NewDataKey(t.Context(), "acme", share)

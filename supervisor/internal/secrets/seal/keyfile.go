@@ -110,8 +110,8 @@ func parseKey(raw []byte) ([]byte, error) {
 	return bytes.TrimSpace(raw), err
 }
 
-// parseKeyList returns the keys in the key material. Each key has KeySize bytes, optionally followed by
-// an audit secret of the same length.
+// parseKeyList returns the keys in the key material. Each key has KeySize bytes, optionally followed by a secret of
+// the same length from which the audit log's signing key is derived.
 func parseKeyList(raw []byte) (keys [][]byte, err error) {
 	if len(raw) == KeySize {
 		return [][]byte{raw}, checkKey(raw)

@@ -105,11 +105,12 @@ func TestKeyFileEncodingAndPermissionsAreChecked(t *testing.T) {
 		"others can read": {want, 0o604, false},
 		"empty":           {nil, 0o600, false},
 		"short hex":       {[]byte("abcd"), 0o600, false},
-		"half a key":      {[]byte(hex.EncodeToString(want[:16]) + "\n"), 0o600, false}, // 32 digits are not 32 bytes
-		"zero":            {make([]byte, KeySize), 0o600, false},
-		"zero in hex":     {[]byte(hex.EncodeToString(make([]byte, KeySize))), 0o600, false},
-		"something":       {[]byte("not a key at all, really not one"), 0o600, true}, // any 32 bytes are a raw key
-		"prose":           {[]byte("this is no key, it is prose"), 0o600, false},
+		// 32 hex digits encode only 16 bytes and must not be taken for a raw 32-byte key.
+		"half a key":  {[]byte(hex.EncodeToString(want[:16]) + "\n"), 0o600, false},
+		"zero":        {make([]byte, KeySize), 0o600, false},
+		"zero in hex": {[]byte(hex.EncodeToString(make([]byte, KeySize))), 0o600, false},
+		"something":   {[]byte("not a key at all, really not one"), 0o600, true}, // any 32 bytes are a raw key
+		"prose":       {[]byte("this is no key, it is prose"), 0o600, false},
 	} {
 		path := filepath.Join(t.TempDir(), "key")
 		if err := os.WriteFile(path, c.content, 0o600); err != nil {

@@ -44,7 +44,7 @@ func mustOpen(t *testing.T, m *memDirectory) *Store {
 	return s
 }
 
-// requireShare fails the test unless the store returns the share.
+// requireShare fails the test unless the store returns the key share.
 func requireShare(t *testing.T, s *Store, id, share []byte) {
 	t.Helper()
 	if got, err := s.Get("acme", id); err != nil || !bytes.Equal(got, share) {
@@ -52,7 +52,7 @@ func requireShare(t *testing.T, s *Store, id, share []byte) {
 	}
 }
 
-// requireDestroyed fails the test unless the share is gone from the disk and has a durable tombstone.
+// requireDestroyed fails the test unless the key share is gone from the disk and has a durable tombstone.
 func requireDestroyed(t *testing.T, m *memDirectory, s *Store, id, share []byte) {
 	t.Helper()
 	if _, err := s.Get("acme", id); !errors.Is(err, ErrDestroyed) {
@@ -82,7 +82,7 @@ func TestPutIsAtomicAcrossCrashes(t *testing.T) {
 		if stored && m.failAtOp > m.opCount {
 			return true
 		}
-		if err == nil && !m.failsPermanently { // the same process tries again
+		if err == nil && !m.failsPermanently { // retry Put without a simulated restart
 			if err := s.Put("acme", id, share); err != nil {
 				t.Fatalf("again: %v", err)
 			}
@@ -131,8 +131,8 @@ func TestDestroyRemovesLeftoversOfFailedPut(t *testing.T) {
 			if err := s.Destroy("acme", id); err != nil {
 				t.Fatal(err)
 			}
-			// If the crash lost the file's name, its block cannot be found and overwritten. That is harmless:
-			// Put failed, so the share was never used.
+			// If the crash lost the file's name, its disk block cannot be found and overwritten. That is harmless:
+			// Put failed, so the key share was never used.
 			if keepUnsynced {
 				requireDestroyed(t, after, s, id, share)
 			}
@@ -187,7 +187,7 @@ func TestKeyShareDestructionCanBeCompletedAfterCrashAtAnyStep(t *testing.T) {
 			requireDestroyed(t, m, s, id, share)
 			return m.failAtOp > m.opCount
 		}
-		if s != nil && !m.failsPermanently { // the same process tries again
+		if s != nil && !m.failsPermanently { // retry Destroy without a simulated restart
 			if err := s.Destroy("acme", id); err != nil {
 				t.Fatalf("again: %v", err)
 			}
@@ -203,7 +203,7 @@ func TestKeyShareDestructionCanBeCompletedAfterCrashAtAnyStep(t *testing.T) {
 	})
 }
 
-// requireIntactOrDestroyed fails the test unless the store returns the share or ErrDestroyed.
+// requireIntactOrDestroyed fails the test unless the store returns the key share or ErrDestroyed.
 func requireIntactOrDestroyed(t *testing.T, s *Store, id, share []byte) {
 	t.Helper()
 	got, err := s.Get("acme", id)

@@ -11,11 +11,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// Destroy makes a share permanently unreadable on this node. It first stores a tombstone, after which
-// the share is no longer returned. It then clears the share in memory and overwrites and deletes its
-// file. Each step is durable before the next begins, and Destroy can be repeated after an error or a
-// crash. A share that is not on this node also gets a tombstone, so that it cannot arrive later from a
-// peer or an escrow file.
+// Destroy makes a key share permanently unreadable on this node. It first stores a tombstone (a record of the
+// destruction), after which the share is no longer returned. It then clears the share in memory and overwrites and
+// deletes its file. Each step is durable before the next begins, and Destroy can be repeated after an error or a
+// crash. A share that is not on this node also gets a tombstone, so that it cannot arrive later from a peer or a
+// backup (escrow) file.
 func (s *Store) Destroy(tenant bulkhead.TenantID, id []byte) error {
 	k, err := newShareKey(tenant, id)
 	if err != nil {
@@ -32,7 +32,7 @@ func (s *Store) Destroy(tenant bulkhead.TenantID, id []byte) error {
 	return nil
 }
 
-// writeTombstone durably stores the tombstone of a share.
+// writeTombstone durably stores the tombstone of a key share, a file that records that the share was destroyed.
 func (s *Store) writeTombstone(k shareKey) error {
 	if _, destroyed := s.tombstones[k]; destroyed {
 		return s.dir.Sync()
@@ -46,8 +46,8 @@ func (s *Store) writeTombstone(k shareKey) error {
 	return nil
 }
 
-// Forget deletes a share like Destroy, but without a tombstone. It is for shares that
-// were never used.
+// Forget deletes a key share like Destroy, but without leaving a record of the destruction (a tombstone). It is for
+// shares that were never used.
 func (s *Store) Forget(tenant bulkhead.TenantID, id []byte) error {
 	k, err := newShareKey(tenant, id)
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *Store) Forget(tenant bulkhead.TenantID, id []byte) error {
 	return nil
 }
 
-// erase deletes a share from memory and disk.
+// erase deletes a key share from memory and disk.
 func (s *Store) erase(k shareKey) error {
 	if share := s.shares[k]; share != nil {
 		clear(share)
@@ -96,8 +96,8 @@ func (s *Store) overwriteAndDeleteFile(name string) error {
 	return s.dir.Remove(name)
 }
 
-// Destroyed reports whether this node has a tombstone for the share, and when the destruction began.
-// The time is zero if the tombstone is damaged.
+// Destroyed reports whether this node has a tombstone for the key share, and when the destruction began. The time
+// is zero if the tombstone is damaged.
 func (s *Store) Destroyed(tenant bulkhead.TenantID, id []byte) (time.Time, bool) {
 	k, err := newShareKey(tenant, id)
 	if err != nil {

@@ -53,7 +53,7 @@ func openDirectory(path string) (*diskDirectory, error) {
 	if err == nil && st.Mode().Perm()&0o077 != 0 {
 		err = fmt.Errorf("mode %04o is too permissive; use 0700", st.Mode().Perm())
 	}
-	if err == nil { // otherwise a power failure could remove a new directory with the shares in it
+	if err == nil { // otherwise a power failure could remove a new directory with the key shares in it
 		err = durable.SyncDir(path + "/..")
 	}
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 // escrowFormat is the value of Escrow.Format.
 const escrowFormat = "bulkhead-key-shares-v1"
 
-// maxEscrowSize is the maximum size of a decrypted escrow file in bytes. 100,000 tenants
+// maxEscrowSize is the maximum size of a decrypted backup of key shares (an escrow file) in bytes. 100,000 tenants
 // need far less.
 const maxEscrowSize = 64 << 20
 
@@ -41,7 +41,7 @@ type Entry struct {
 	Share  []byte            `json:"share"`
 }
 
-// Wipe clears the shares in memory.
+// Wipe clears the key shares in memory.
 func (e *Escrow) Wipe() {
 	for i := range e.Shares {
 		clear(e.Shares[i].Share)
@@ -62,9 +62,9 @@ func ParseRecipient(s string) (age.Recipient, error) {
 	return all[0], nil
 }
 
-// Save returns an escrow file with the shares of all live tenants, encrypted to
-// recipient, and their number n. It fails if a share is unavailable, since an
-// incomplete backup would be noticed too late.
+// Save returns a backup (escrow) file with the key shares of all tenants that are not being destroyed, encrypted to
+// recipient, and the number n of shares in it. It fails if a share is unavailable, since an incomplete backup would
+// be noticed too late.
 func (r *Ring) Save(ctx context.Context, recipient age.Recipient) (file []byte, n int, err error) {
 	x := r.exchange
 	all := Escrow{Format: escrowFormat, Node: x.cfg.Node, SavedAt: time.Now().UTC().Truncate(time.Second)}
@@ -77,7 +77,7 @@ func (r *Ring) Save(ctx context.Context, recipient age.Recipient) (file []byte, 
 		}
 		share, err := x.Get(ctx, id, t.ShareID)
 		if isDestroyedError(err) && isMarkedForDestruction(x.cfg.Cluster.State().View(), id, t.ShareID) {
-			continue // the erasure began after the view was taken
+			continue // the tenant's erasure began after the list of tenants was read
 		}
 		if err != nil {
 			return nil, 0, fmt.Errorf("save the key share of %s: %w", id, err)
@@ -103,8 +103,8 @@ func (r *Ring) Save(ctx context.Context, recipient age.Recipient) (file []byte, 
 	return out.Bytes(), len(all.Shares), nil
 }
 
-// ReadEscrow decrypts an escrow file and verifies all shares. The caller should call
-// Wipe on the result after use.
+// ReadEscrow decrypts a backup of key shares (an escrow file) and verifies all shares. The caller should call Wipe
+// on the result after use.
 func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	plain, err := age.Decrypt(r, identities...)
 	if err != nil {
@@ -136,14 +136,15 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	return &all, nil
 }
 
-// sharesPerBatch is the number of shares per batch. It keeps a batch within the size limit of seal.Seal.
+// sharesPerBatch is the number of key shares that are encrypted together when a backup is restored. It keeps a
+// batch within the size limit of seal.Seal.
 const sharesPerBatch = 200
 
-// RestoreContext is the context for sealing batches of shares; see seal.Seal.
+// RestoreContext is the encryption context for the batches of key shares that are sent to the cluster when a backup
+// is restored; see seal.Seal.
 const RestoreContext = "key-shares/restore"
 
-// Seal returns the shares in batches for Ring.Restore, each sealed to the cluster's
-// public key.
+// Seal returns the key shares in batches for Ring.Restore, each encrypted to the cluster's public key.
 func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
 	for batch := range slices.Chunk(e.Shares, sharesPerBatch) {
 		plain, err := json.Marshal(batch)
@@ -160,17 +161,16 @@ func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
 	return batches, nil
 }
 
-// Restored is the result of restoring one share.
+// Restored is the result of restoring one key share.
 type Restored struct {
 	Tenant bulkhead.TenantID
-	ID     string // SHA-256 of the share, hexadecimal
-	Error  string // human-readable; empty if a majority of the members has stored the share
+	ID     string // SHA-256 of the key share, hexadecimal
+	Error  string // human-readable; empty if a majority of the cluster members has stored the key share
 }
 
-// Restore stores a batch of shares on a majority of the members and returns a result
-// for each share. Shares that were destroyed, according to the state or to a member,
-// are refused without affecting the others. If Restore returns an error, it has stored
-// nothing.
+// Restore stores a batch of key shares on a majority of the cluster members and returns a result for each share.
+// Shares that were destroyed, according to the replicated state or to a member, are refused without affecting the
+// others. If Restore returns an error, it has stored nothing.
 func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	plain, err := r.box.Open(RestoreContext, sealed)
 	if err != nil {
@@ -194,8 +194,8 @@ func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	return out, nil
 }
 
-// restoreShare replicates one share. It first asks the other members whether they have destroyed the share,
-// in which case it is not sent to any of them.
+// restoreShare replicates one key share. It first asks the other cluster members whether they have destroyed the
+// share, in which case it is not sent to any of them.
 func (x *Exchange) restoreShare(ctx context.Context, e Entry) error {
 	k, err := newShareKey(e.Tenant, e.ID)
 	if err == nil {

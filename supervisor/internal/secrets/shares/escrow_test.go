@@ -45,7 +45,8 @@ func newAgeIdentity(t *testing.T) (*age.X25519Identity, age.Recipient) {
 	return id, r
 }
 
-// restoreAll restores an escrow file as the CLI does. It returns each tenant's error message, or "".
+// restoreAll restores a backup of key shares (an escrow file) as the CLI does. It returns each tenant's error
+// message, or "".
 func restoreAll(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulkhead.TenantID]string {
 	t.Helper()
 	all, err := ReadEscrow(bytes.NewReader(file), id)
@@ -122,7 +123,8 @@ func TestBackupRestoresLostKeySharesButNotDestroyedOnes(t *testing.T) {
 	})
 }
 
-// Only one other member has a tombstone; neither this node nor the state has a record of the destruction.
+// Only one other cluster member has a tombstone; neither this node nor the replicated state has a record of the
+// destruction.
 func TestRestoringKeyShareFromBackupFailsIfAnotherNodeDestroyedIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)

@@ -19,7 +19,7 @@ import (
 // Cluster provides the replicated state. Implementations must be safe for concurrent use.
 type Cluster interface {
 	State() *state.State
-	// Watch returns a channel that receives a value after the state has changed.
+	// Watch returns a channel that receives a value after the replicated state has changed.
 	Watch() (changed <-chan struct{}, stop func())
 }
 
@@ -35,12 +35,12 @@ type Config struct {
 	Cluster Cluster
 	Peers   Peers
 
-	// CallTimeout limits one call to another member. It defaults to 5 seconds.
+	// CallTimeout limits one call to another cluster member. It defaults to 5 seconds.
 	CallTimeout time.Duration
-	// Retry is the initial delay before missing shares are requested again. The delay doubles up to a
-	// minute. It defaults to 1 second.
+	// Retry is the initial delay before missing key shares are requested again. The delay doubles up to a minute.
+	// It defaults to 1 second.
 	Retry time.Duration
-	// Sweep is the interval at which Run verifies all share files. It defaults to 10 minutes.
+	// Sweep is the interval at which Run verifies all key share files. It defaults to 10 minutes.
 	Sweep time.Duration
 	// Log may be nil. Shares are never logged.
 	Log *zap.Logger
@@ -50,15 +50,16 @@ type Config struct {
 type Exchange struct {
 	cfg Config
 
-	mu            sync.Mutex
-	closed        bool
-	tasks         sync.WaitGroup
-	ctx           context.Context // of the background tasks; canceled by Close
-	stop          context.CancelFunc
-	missingShares map[bulkhead.TenantID]struct{} // live tenants without an intact share on this node; nil before Run's first check
+	mu     sync.Mutex
+	closed bool
+	tasks  sync.WaitGroup
+	ctx    context.Context // context of the background tasks; canceled by Close
+	stop   context.CancelFunc
+	// Tenants that should have an intact key share on this node but do not; nil before Run's first check.
+	missingShares map[bulkhead.TenantID]struct{}
 }
 
-// NewExchange returns an Exchange. The caller must call Register, so that other members can reach this
+// NewExchange returns an Exchange. The caller must call Register, so that other cluster members can reach this
 // node, and start Run.
 func NewExchange(cfg Config) (*Exchange, error) {
 	if cfg.Store == nil || cfg.Cluster == nil || cfg.Peers == nil {
@@ -113,15 +114,14 @@ var (
 
 func destroyedError(err error) error { return errShareDestroyed.WithCause(err) }
 
-// isDestroyedError reports whether an error, of this node or another one, means that the share
-// was destroyed.
+// isDestroyedError reports whether an error, of this node or another one, means that the key share was destroyed.
 func isDestroyedError(err error) bool {
 	var apiErr *bulkhead.Error
 	remotelyDestroyed := errors.As(err, &apiErr) && apiErr.Code == errShareDestroyed.Code
 	return remotelyDestroyed || errors.Is(err, ErrDestroyed)
 }
 
-// isMarkedForDestruction reports whether the tenant's erasure has reached the step that destroys the share.
+// isMarkedForDestruction reports whether the tenant's erasure has reached the step that destroys the key share.
 func isMarkedForDestruction(view *state.View, tenant bulkhead.TenantID, id []byte) bool {
 	e, ok := view.Erasure(tenant)
 	return ok && bytes.Equal(e.ShareID, id) && isDestructionStarted(e.Step)
@@ -136,8 +136,7 @@ func isDestructionStarted(step string) bool {
 	return false
 }
 
-// checkNotDestroyed returns an error if a share must not be used, because it was destroyed or is
-// about to be.
+// checkNotDestroyed returns an error if a key share must not be used, because it was destroyed or is about to be.
 func (x *Exchange) checkNotDestroyed(tenant bulkhead.TenantID, id []byte) error {
 	if isMarkedForDestruction(x.cfg.Cluster.State().View(), tenant, id) {
 		return destroyedError(fmt.Errorf("key share %s.%s is marked for destruction", tenant, hex.EncodeToString(id)))
@@ -149,8 +148,8 @@ func (x *Exchange) checkNotDestroyed(tenant bulkhead.TenantID, id []byte) error 
 	return nil
 }
 
-// otherMembers returns the IDs of the other members and the number of copies, including this node's,
-// that are required for a majority of the members to have a share.
+// otherMembers returns the IDs of the other cluster members and the number of copies, including this node's, that
+// are required for a majority of the members to have a key share.
 func (x *Exchange) otherMembers() (nodes []string, majority int) {
 	members := x.cfg.Cluster.State().View().Nodes()
 	for _, member := range members {
@@ -160,14 +159,14 @@ func (x *Exchange) otherMembers() (nodes []string, majority int) {
 	}
 	majority = len(members)/2 + 1
 	if len(nodes) == len(members) {
-		majority++ // this node is not a member, so its copy does not count
+		majority++ // this node is not a cluster member, so its copy does not count
 	}
 	return nodes, majority
 }
 
-// Get returns a share from this node or another member. It stores a fetched share on
-// this node. The caller should clear the result after use. Errors are *bulkhead.Error:
-// share_destroyed (Conflict) and share_unreachable (Unavailable).
+// Get returns a key share from this node or another cluster member. It stores a fetched share on this node. The
+// caller should clear the result after use. Errors are *bulkhead.Error: share_destroyed (Conflict) and
+// share_unreachable (Unavailable).
 func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	if err := x.checkNotDestroyed(tenant, id); err != nil {
 		return nil, err
@@ -200,7 +199,7 @@ func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte)
 	return share, nil
 }
 
-// callResult is the result of a call to one member.
+// callResult is the result of a call to one cluster member.
 type callResult struct {
 	node  string
 	share []byte
@@ -227,8 +226,8 @@ func (x *Exchange) callAll(
 	return results
 }
 
-// fetchShare requests a share from all other members. It returns the first valid share, or an error if a
-// member reports first that the share was destroyed.
+// fetchShare requests a key share from all other cluster members. It returns the first valid share, or an error if
+// a member reports first that the share was destroyed.
 func (x *Exchange) fetchShare(ctx context.Context, tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	k, err := newShareKey(tenant, id)
 	if err != nil {

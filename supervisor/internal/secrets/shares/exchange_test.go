@@ -64,7 +64,7 @@ func TestNewDataKeyRequiresMajorityAndReusesShareOnRetry(t *testing.T) {
 		if got := w.nodesWithShare("acme", id); !slices.Equal(got, []string{"n1", "n2"}) {
 			t.Fatalf("held by %v", got)
 		}
-		time.Sleep(3 * time.Minute) // n3 keeps failing to fetch the share until the partition heals
+		time.Sleep(3 * time.Minute) // n3 keeps failing to fetch the key share until the partition heals
 		w.partition()
 		time.Sleep(2 * time.Minute)
 		if got := w.nodesWithShare("acme", id); len(got) != 3 || len(w.nodes["n3"].Missing()) != 0 {
@@ -141,7 +141,7 @@ func TestLocallyLostShareIsUnavailableUntilPeerIsReachable(t *testing.T) {
 		if took := time.Since(began); took > 10*time.Second {
 			t.Fatalf("took %s", took)
 		}
-		w.partition("n2") // one member that has it is enough
+		w.partition("n2") // one reachable node that has the key share is enough
 		if got, err := n1.unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatalf("reachable again: %v", err)
 		}
@@ -249,13 +249,13 @@ func TestShareOnRestoredDiskIsNotServedAndIsDestroyedAgain(t *testing.T) {
 	})
 }
 
-// The state can lose the record of an erasure when an older snapshot is restored.
+// The replicated state can lose the record of an erasure when an older snapshot is restored.
 func TestDestroyedKeyShareStaysUnusableEvenIfClusterStateHasNoRecordOfErasure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
-		for _, n := range w.nodes { // destroy the share without recording an erasure
+		for _, n := range w.nodes { // destroy the key share without recording an erasure
 			if err := n.store.Destroy("acme", id); err != nil {
 				t.Fatal(err)
 			}

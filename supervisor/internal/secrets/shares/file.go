@@ -14,14 +14,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// A share file fills exactly one disk block. Integers are big-endian.
+// A key share file fills exactly one disk block. Integers are big-endian.
 //
 //	 0        4          36            68          132     4092  4096
 //	+--------+----------+-------------+-----------+-------+-----+
 //	| "BHS1" | id (32)  | share (32)  | name (64) | zeros | CRC |
 //	+--------+----------+-------------+-----------+-------+-----+
 //
-// A tombstone has the same layout, with the magic "BHD1" and, in place of the share, the time of the
+// A tombstone has the same layout, with the magic "BHD1" and, in place of the key share, the time of the
 // destruction in Unix milliseconds (8 bytes). The name is the tenant's.
 const (
 	fileSize       = 4 << 10
@@ -40,7 +40,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// shareKey identifies a share. The tenant's name is not sufficient, because it can be reused after an erasure.
+// shareKey identifies a key share. The tenant's name is not sufficient, because it can be reused after an erasure.
 type shareKey struct {
 	tenant bulkhead.TenantID
 	id     [seal.ShareSize]byte
@@ -58,13 +58,13 @@ func newShareKey(tenant bulkhead.TenantID, id []byte) (shareKey, error) {
 	return k, nil
 }
 
-// String returns the share's name in messages and file names.
+// String returns the name used for the key share in messages and file names.
 func (k shareKey) String() string { return string(k.tenant) + "." + hex.EncodeToString(k.id[:]) }
 
 func (k shareKey) shareFile() string     { return k.String() + shareSuffix }
 func (k shareKey) tombstoneFile() string { return k.String() + tombstoneSuffix }
 
-// verifyShare returns an error unless the hash of share is the ID in k.
+// verifyShare returns an error unless the hash of key share is the ID in k.
 func (k shareKey) verifyShare(share []byte) error {
 	if len(share) != seal.ShareSize || !bytes.Equal(seal.ShareID(share), k.id[:]) {
 		return errors.New("the share does not match its ID")
@@ -113,7 +113,7 @@ func checkFile(b []byte, magic string, k shareKey) error {
 	return nil
 }
 
-// decodeShare returns a copy of the share in a file.
+// decodeShare returns a copy of the key share in a file.
 func decodeShare(b []byte, k shareKey) ([]byte, error) {
 	if err := checkFile(b, shareMagic, k); err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func encodeTombstone(k shareKey, at time.Time) []byte {
 	return encodeFile(tombstoneMagic, k, binary.BigEndian.AppendUint64(nil, uint64(at.UnixMilli())))
 }
 
-// decodeTombstone returns when the share was destroyed.
+// decodeTombstone returns when the key share was destroyed.
 func decodeTombstone(b []byte, k shareKey) (time.Time, error) {
 	if err := checkFile(b, tombstoneMagic, k); err != nil {
 		return time.Time{}, err

@@ -13,13 +13,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// maxRetryDelay is the maximum pause before missing shares are requested again.
+// maxRetryDelay is the maximum pause before missing key shares are requested again.
 const maxRetryDelay = time.Minute
 
-// Run reconciles this node's shares with the replicated state until ctx is canceled. It fetches the
-// missing shares of live tenants from other members, and destroys shares of erased tenants, which can
-// reappear when a disk image is restored. It verifies all files at the start and at every Config.Sweep;
-// a damaged share counts as missing.
+// Run reconciles this node's key shares with the replicated state until ctx is canceled. It fetches the missing
+// shares of existing tenants from other cluster members, and destroys shares of erased tenants, which can reappear
+// when a disk image is restored. It verifies all files at the start and at every Config.Sweep; a damaged share
+// counts as missing.
 func (x *Exchange) Run(ctx context.Context) {
 	changed, stop := x.cfg.Cluster.Watch()
 	defer stop()
@@ -40,8 +40,8 @@ func (x *Exchange) Run(ctx context.Context) {
 	}
 }
 
-// Missing returns, in no particular order, the live tenants whose share was missing or damaged on this
-// node at Run's last check. Before the first check it returns all tenants that have a share.
+// Missing returns, in no particular order, the tenants, except those being destroyed, whose share was missing or
+// damaged on this node at Run's last check. Before the first check it returns all tenants that have a key share.
 func (x *Exchange) Missing() []bulkhead.TenantID {
 	x.mu.Lock()
 	missing := x.missingShares
@@ -56,7 +56,7 @@ func (x *Exchange) Missing() []bulkhead.TenantID {
 	})
 }
 
-// hasLiveShare reports whether a tenant has a share that is not marked for destruction.
+// hasLiveShare reports whether a tenant has a key share that is not marked for destruction.
 func hasLiveShare(view *state.View, t *state.Tenant) bool {
 	return len(t.ShareID) > 0 && !isMarkedForDestruction(view, t.ID, t.ShareID)
 }
@@ -64,17 +64,18 @@ func hasLiveShare(view *state.View, t *state.Tenant) bool {
 // reconciler is the state of Exchange.Run.
 type reconciler struct {
 	exchange                   *Exchange
-	scannedRaftIndex           uint64 // Raft index of the state at the last scan
+	scannedRaftIndex           uint64 // Raft index of the replicated state at the last scan
 	snapshotRestoresAtLastScan uint64 // how many Raft snapshots had been restored at the time of the last scan
 	missingShares              map[bulkhead.TenantID]struct{}
-	verifiedShareIDs           map[bulkhead.TenantID]string // IDs of the shares whose files were verified since the last sweep
-	toDestroy                  map[shareKey]struct{}        // shares of erased tenants that are still on this node
-	backoff                    time.Duration
-	nextAttempt                time.Time // earliest time of the next attempt to fetch or destroy shares
+	// IDs of the key shares whose files were verified since the last periodic check of all files.
+	verifiedShareIDs map[bulkhead.TenantID]string
+	toDestroy        map[shareKey]struct{} // shares of erased tenants that are still on this node
+	backoff          time.Duration
+	nextAttempt      time.Time // earliest time of the next attempt to fetch or destroy shares
 }
 
-// scan finds missing shares and shares that must be destroyed. It examines only the tenants that have
-// changed, unless verifyAll is set or the history of changes is incomplete.
+// scan finds missing key shares and shares that must be destroyed. It examines only the tenants that have changed,
+// unless verifyAll is set or the history of changes is incomplete.
 func (r *reconciler) scan(verifyAll bool) {
 	view := r.exchange.cfg.Cluster.State().View()
 	var touched []bulkhead.TenantID
@@ -97,7 +98,7 @@ func (r *reconciler) scan(verifyAll bool) {
 	}
 }
 
-// scanTenant checks whether the tenant's share is intact on this node or must be destroyed.
+// scanTenant checks whether the tenant's key share is intact on this node or must be destroyed.
 func (r *reconciler) scanTenant(view *state.View, id bulkhead.TenantID) {
 	if e, ok := view.Erasure(id); ok && r.exchange.cfg.Store.Has(id, e.ShareID) {
 		r.scheduleDestruction(view, id, e.ShareID)
@@ -114,11 +115,13 @@ func (r *reconciler) scanTenant(view *state.View, id bulkhead.TenantID) {
 	}
 	if _, ok := r.missingShares[id]; !ok {
 		r.missingShares[id] = struct{}{}
-		r.resetBackoff() // a newly missing share does not wait for the backoff of the others
+		// A newly missing key share is fetched at once, even if fetching other shares has been failing.
+		r.resetBackoff()
 	}
 }
 
-// isIntact reports whether this node has a valid file for the share. It reads each file once per sweep.
+// isIntact reports whether this node has a valid file for the key share. It reads each file once per Config.Sweep
+// interval.
 func (r *reconciler) isIntact(tenant bulkhead.TenantID, shareID []byte) bool {
 	if !r.exchange.cfg.Store.Has(tenant, shareID) {
 		return false
@@ -148,8 +151,8 @@ func (r *reconciler) scheduleDestruction(view *state.View, tenant bulkhead.Tenan
 	}
 }
 
-// repair destroys and fetches the queued shares if an attempt is due. It returns a channel that fires at
-// the time of the next attempt, or nil if no work is left.
+// repair destroys and fetches the queued key shares if an attempt is due. It returns a channel that fires at the
+// time of the next attempt, or nil if no work is left.
 func (r *reconciler) repair(ctx context.Context) <-chan time.Time {
 	if !time.Now().Before(r.nextAttempt) {
 		r.destroyQueued()
@@ -182,8 +185,8 @@ func (r *reconciler) destroyQueued() {
 	}
 }
 
-// fetchMissing requests each missing share once. It stops after maxRetryDelay. The order is
-// random, so that unavailable shares do not always delay the same tenants.
+// fetchMissing requests each missing key share once. It stops after maxRetryDelay. The order is random, so that
+// unavailable shares do not always delay the same tenants.
 func (r *reconciler) fetchMissing(ctx context.Context) {
 	until := time.Now().Add(maxRetryDelay)
 	for id := range r.missingShares {

@@ -12,8 +12,8 @@ import (
 
 // Method names of the calls between members.
 const (
-	MethodGet = "share/get" // fetches a share: shareRequest -> shareMessage
-	MethodPut = "share/put" // stores a share: shareMessage -> empty response
+	MethodGet = "share/get" // fetches a key share: shareRequest -> shareMessage
+	MethodPut = "share/put" // stores a key share: shareMessage -> empty response
 )
 
 type shareRequest struct {
@@ -33,7 +33,7 @@ type Mux interface {
 	HandleCall(method string, handle func(ctx context.Context, peer string, in json.RawMessage) (any, error))
 }
 
-// Register registers the handlers for other members.
+// Register registers the handlers for other cluster members.
 func (x *Exchange) Register(m Mux) {
 	m.HandleCall(MethodGet, func(_ context.Context, peer string, in json.RawMessage) (any, error) {
 		var n shareRequest
@@ -46,7 +46,7 @@ func (x *Exchange) Register(m Mux) {
 		var s shareMessage
 		defer clear(in)
 		if err := json.Unmarshal(in, &s); err != nil {
-			return nil, errors.New("decode key share: malformed") // the decoder's error could quote the share
+			return nil, errors.New("decode key share: malformed") // the decoder's error could quote the key share
 		}
 		defer clear(s.Share)
 		return struct{}{}, x.storeLocally(s.Tenant, s.ID, s.Share)
@@ -68,7 +68,7 @@ func (x *Exchange) handleGet(peer string, n shareRequest) (any, error) {
 	return shareMessage{Tenant: n.Tenant, ID: n.ID, Share: share}, nil
 }
 
-// storeLocally stores a share, unless it was destroyed or is about to be.
+// storeLocally stores a key share, unless it was destroyed or is about to be.
 func (x *Exchange) storeLocally(tenant bulkhead.TenantID, id, share []byte) error {
 	if err := x.checkNotDestroyed(tenant, id); err != nil {
 		return err
@@ -82,10 +82,10 @@ func (x *Exchange) storeLocally(tenant bulkhead.TenantID, id, share []byte) erro
 	return nil
 }
 
-// Replicate stores a share on this node and sends it to the other members. It returns nil as soon as a
-// majority of the members has stored it durably; the remaining calls continue in the background. It
-// fails with share_destroyed (Conflict) if a member has destroyed the share, and with
-// share_not_replicated (Unavailable) if no majority stores it.
+// Replicate stores a key share on this node and sends it to the other cluster members. It returns nil as soon as a
+// majority of the members has stored it durably; the remaining calls continue in the background. It fails with
+// share_destroyed (Conflict) if a member has destroyed the share, and with share_not_replicated (Unavailable) if no
+// majority stores it.
 func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, share []byte) error {
 	if err := x.storeLocally(tenant, id, share); err != nil {
 		return err
@@ -124,8 +124,8 @@ func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, 
 	return errNotReplicated.WithCause(fmt.Errorf("stored on %d members, but a majority is %d: %w", copies, majority, errors.Join(errs...)))
 }
 
-// sendToAll sends a share to the nodes and forwards each call's result to results. Members that do not
-// respond fetch the share later; see Run.
+// sendToAll sends a key share to the nodes and forwards each call's result to results. Members that do not respond
+// fetch the share later; see Run.
 func (x *Exchange) sendToAll(ctx context.Context, nodes []string, m shareMessage, results chan<- callResult) {
 	defer clear(m.Share)
 	pending := x.callAll(ctx, nodes, func(ctx context.Context, node string) ([]byte, error) {

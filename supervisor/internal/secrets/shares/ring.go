@@ -9,20 +9,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// Ring creates and unwraps the tenants' data keys with the cluster key and the tenants' key shares. It
-// implements tenants.KeyRing and is safe for concurrent use.
+// Ring creates and decrypts the tenants' data keys (the keys that encrypt their stored data), using the cluster key
+// and the tenants' key shares. It implements tenants.KeyRing and is safe for concurrent use.
 type Ring struct {
 	box      *seal.Box
 	exchange *Exchange
 
 	mu sync.Mutex
-	// pendingShares records the shares of data keys that are not in the state yet. A retry reuses the share, so
-	// that failed attempts do not leave unused shares on other members.
+	// pendingShares records the key shares of data keys that are not in the replicated state yet. A retry reuses
+	// the share, so that failed attempts do not leave unused shares on other cluster members.
 	pendingShares map[bulkhead.TenantID]pendingShare
 }
 
-// pendingShare identifies the key share of a data key that is being created. It includes the tenant's slot number
-// in the cluster state, which distinguishes the tenant from a later one with the same name.
+// pendingShare identifies the key share of a data key that is being created. It includes the number that the
+// cluster assigned to the tenant at its creation (state.Tenant.Slot), which distinguishes the tenant from a later
+// one with the same name.
 type pendingShare struct {
 	tenantSlot uint32
 	id         []byte
@@ -33,9 +34,9 @@ func NewRing(box *seal.Box, exchange *Exchange) *Ring {
 	return &Ring{box: box, exchange: exchange, pendingShares: map[bulkhead.TenantID]pendingShare{}}
 }
 
-// NewDataKey returns a new data key for a tenant, its wrapped form for the replicated state and the ID
-// of the key share that is needed to unwrap it. When it returns, a majority of the members has the share
-// on disk. If a different data key is committed to the state, the caller must call ForgetShare.
+// NewDataKey returns a new data key for a tenant, its wrapped form for the replicated state and the ID of the key
+// share that is needed to unwrap it. When it returns, a majority of the cluster members has the share on disk. If a
+// different data key is committed to the state, the caller must call ForgetShare.
 func (r *Ring) NewDataKey(ctx context.Context, tenant bulkhead.TenantID) (key, wrapped, shareID []byte, err error) {
 	share := r.pendingOrNewShare(tenant)
 	defer clear(share)
@@ -50,8 +51,8 @@ func (r *Ring) NewDataKey(ctx context.Context, tenant bulkhead.TenantID) (key, w
 	return key, wrapped, shareID, nil
 }
 
-// pendingOrNewShare returns the share for a tenant's new data key. It reuses the share of an
-// earlier attempt, if that is on this node.
+// pendingOrNewShare returns the key share for a tenant's new data key. It reuses the share of an earlier attempt,
+// if that is on this node.
 func (r *Ring) pendingOrNewShare(tenant bulkhead.TenantID) []byte {
 	t, _ := r.exchange.cfg.Cluster.State().View().Tenant(tenant)
 	r.mu.Lock()
@@ -66,16 +67,16 @@ func (r *Ring) pendingOrNewShare(tenant bulkhead.TenantID) []byte {
 	return share
 }
 
-// clearPending removes the record of the tenant's pending share.
+// clearPending removes the note of which key share to reuse if the creation of the tenant's data key is retried.
 func (r *Ring) clearPending(tenant bulkhead.TenantID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.pendingShares, tenant)
 }
 
-// UnwrapDataKey returns a tenant's data key. If the share is not on this node, it
-// fetches the share from another member. Errors are share_destroyed (Conflict) and
-// share_unreachable (Unavailable), both *bulkhead.Error, and seal.ErrOpen.
+// UnwrapDataKey returns a tenant's data key. If the key share is not on this node, it fetches the share from
+// another cluster member. Errors are share_destroyed (Conflict) and share_unreachable (Unavailable), both
+// *bulkhead.Error, and seal.ErrOpen.
 func (r *Ring) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapped, shareID []byte) ([]byte, error) {
 	share, err := r.exchange.Get(ctx, tenant, shareID)
 	if err != nil {
@@ -86,8 +87,8 @@ func (r *Ring) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrap
 	return r.box.UnwrapDataKey(ctx, tenant, wrapped, share)
 }
 
-// ForgetShare deletes a share from NewDataKey that was never used, because a different data key was
-// committed. It affects only this node; the copies on other members decrypt nothing.
+// ForgetShare deletes a key share from NewDataKey that was never used, because a different data key was committed.
+// It affects only this node; the copies on other cluster members decrypt nothing.
 func (r *Ring) ForgetShare(tenant bulkhead.TenantID, shareID []byte) error {
 	if t, ok := r.exchange.cfg.Cluster.State().View().Tenant(tenant); ok && string(t.ShareID) == string(shareID) {
 		return errors.New("forget key share: it is in use")

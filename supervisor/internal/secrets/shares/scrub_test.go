@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The share's file is damaged on two of three nodes, while they are running or stopped.
+// The key share's file is damaged on two of three nodes, while they are running or stopped.
 func TestPeriodicCheckRepairsDamagedKeyShareFiles(t *testing.T) {
 	damages := map[string]func(path string, good []byte) error{
 		"flipped id":     func(p string, b []byte) error { b[idOffset] ^= 1; return os.WriteFile(p, b, 0o600) },
@@ -21,7 +21,8 @@ func TestPeriodicCheckRepairsDamagedKeyShareFiles(t *testing.T) {
 		"gone":           func(p string, _ []byte) error { return os.Remove(p) },
 	}
 	for name, damage := range damages {
-		for _, restart := range []bool{false, true} { // after a restart, the node has no copy of the share in memory
+		// After a restart, the node has no copy of the key share in memory.
+		for _, restart := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newSimCluster(t, 3)

@@ -31,7 +31,7 @@ type simCluster struct {
 	box         *seal.Box
 }
 
-// simNode is a simulated node that stores its shares in a real directory.
+// simNode is a simulated node that stores its key shares in a real directory.
 type simNode struct {
 	*Exchange
 	cluster       *simCluster
@@ -120,7 +120,7 @@ func (w *simCluster) join(id string) *simNode {
 	return w.start(id, filepath.Join(w.TempDir(), id))
 }
 
-// start starts a node that stores its shares in dir.
+// start starts a node that stores its key shares in dir.
 func (w *simCluster) start(id, dir string) *simNode {
 	w.Helper()
 	store, err := Open(dir, nil)
@@ -191,7 +191,7 @@ func (w *simCluster) partition(nodes ...string) {
 	}
 }
 
-// nodesWithShare returns the IDs of the nodes that store the share.
+// nodesWithShare returns the IDs of the nodes that store the key share.
 func (w *simCluster) nodesWithShare(tenant bulkhead.TenantID, id []byte) []string {
 	var out []string
 	for i := range len(w.nodes) {
@@ -203,7 +203,7 @@ func (w *simCluster) nodesWithShare(tenant bulkhead.TenantID, id []byte) []strin
 	return out
 }
 
-// createDataKey creates the tenant's data key on this node and commits it. It returns the key and the share ID.
+// createDataKey creates the tenant's data key on this node and commits it. It returns the key and the key share ID.
 func (n *simNode) createDataKey(tenant bulkhead.TenantID) (key, id []byte) {
 	n.cluster.Helper()
 	key, wrapped, id, err := n.ring.NewDataKey(n.cluster.Context(), tenant)
@@ -226,7 +226,8 @@ func (n *simNode) unwrapDataKey(tenant bulkhead.TenantID) ([]byte, error) {
 	return n.ring.UnwrapDataKey(n.cluster.Context(), tenant, t.DataKey, t.ShareID)
 }
 
-// markForDestruction begins the tenant's erasure and advances it to StepShred.
+// markForDestruction begins the tenant's erasure and advances it to the step in which key shares are destroyed
+// (StepShred).
 func (w *simCluster) markForDestruction(tenant bulkhead.TenantID) {
 	w.Helper()
 	e := w.propose(&command.BeginErasure{ID: "e-" + string(tenant), Tenant: tenant, Reason: "the team has left", By: "admin@bank.example"}).(command.Erasure)
@@ -238,7 +239,7 @@ func (w *simCluster) markForDestruction(tenant bulkhead.TenantID) {
 	w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepRetain, Next: command.StepShred})
 }
 
-// shred destroys the tenant's share on every node and completes StepShred.
+// shred destroys the tenant's key share on every node and completes that step of the tenant's erasure (StepShred).
 func (w *simCluster) shred(tenant bulkhead.TenantID) {
 	w.Helper()
 	e, _ := w.state.View().Erasure(tenant)

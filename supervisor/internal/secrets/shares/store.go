@@ -17,12 +17,12 @@ import (
 
 // Errors of a Store that callers need to distinguish.
 var (
-	// ErrNotFound means that this node does not have the share.
+	// ErrNotFound means that this node does not have the key share.
 	ErrNotFound = errors.New("the key share is not on this node")
-	// ErrDestroyed means that the share was destroyed. Data that depends on it is permanently unreadable.
+	// ErrDestroyed means that the key share was destroyed. Data that depends on it is permanently unreadable.
 	ErrDestroyed = errors.New("the key share was destroyed")
-	// ErrDamaged means that the share's file is damaged. Other members or an escrow file
-	// may have the share.
+	// ErrDamaged means that the key share's file is damaged. Other members or a backup (escrow) file may have the
+	// share.
 	ErrDamaged = errors.New("the file of a key share is damaged")
 )
 
@@ -35,7 +35,7 @@ type Store struct {
 	mu         sync.Mutex // held during disk I/O, so that nothing overlaps with a destruction
 	dir        directory
 	shares     map[shareKey][]byte    // one entry per share file; the value is nil until the file has been read
-	tombstones map[shareKey]time.Time // time of destruction of each destroyed share
+	tombstones map[shareKey]time.Time // time of destruction of each destroyed key share
 
 	closed bool
 }
@@ -58,10 +58,10 @@ type directory interface {
 	Close() error
 }
 
-// Ref identifies a share in a Store.
+// Ref identifies a key share in a Store.
 type Ref struct {
 	Tenant bulkhead.TenantID
-	ID     []byte // SHA-256 of the share
+	ID     []byte // SHA-256 of the key share
 }
 
 func newStore(dir directory, clock func() time.Time, log *zap.Logger) (*Store, error) {
@@ -69,7 +69,7 @@ func newStore(dir directory, clock func() time.Time, log *zap.Logger) (*Store, e
 		log = zap.NewNop()
 	}
 	s := &Store{log: log, clock: clock, dir: dir, shares: map[shareKey][]byte{}, tombstones: map[shareKey]time.Time{}}
-	if err := dir.Sync(); err != nil { // makes the files that List returns durable
+	if err := dir.Sync(); err != nil { // an earlier process may have created files without making their names durable
 		return nil, err
 	}
 	names, err := dir.List()
@@ -85,14 +85,17 @@ func newStore(dir directory, clock func() time.Time, log *zap.Logger) (*Store, e
 		if _, destroyed := s.tombstones[k]; !destroyed {
 			continue
 		}
-		if err := s.erase(k); err != nil { // the tombstone prevents its use, and Destroy retries
+		// A failure is not fatal: the tombstone prevents use of the key share, and Destroy tries to delete it
+		// again.
+		if err := s.erase(k); err != nil {
 			s.log.Error("failed to complete an interrupted destruction of a key share", zap.Stringer("share", k), zap.Error(err))
 		}
 	}
 	return s, nil
 }
 
-// indexFile records a share or tombstone file that exists at startup. It shreds a partly written file.
+// indexFile records a key share or tombstone file that exists at startup. It overwrites and deletes a partly
+// written file.
 func (s *Store) indexFile(name string) error {
 	if base, unfinished := strings.CutSuffix(name, tempSuffix); unfinished {
 		if err := s.overwriteAndDeleteFile(name); err != nil {
@@ -114,15 +117,15 @@ func (s *Store) indexFile(name string) error {
 		return err
 	}
 	at, err := decodeTombstone(b, k)
-	if err != nil { // the existence of the file is sufficient
+	if err != nil { // even an unreadable tombstone file marks the key share as destroyed
 		s.log.Warn("the tombstone of a key share is damaged", zap.Stringer("share", k), zap.Error(err))
 	}
 	s.tombstones[k] = at
 	return nil
 }
 
-// Put durably stores a share. If the share is already stored, it only repairs a damaged file. It fails
-// if id is not the share's ID, and with ErrDestroyed if this node has destroyed the share.
+// Put durably stores a key share. If the share is already stored, it only repairs a damaged file. It fails if id is
+// not the share's ID, and with ErrDestroyed if this node has destroyed the share.
 func (s *Store) Put(tenant bulkhead.TenantID, id, share []byte) error {
 	k, err := newShareKey(tenant, id)
 	if err != nil {
@@ -144,15 +147,15 @@ func (s *Store) Put(tenant bulkhead.TenantID, id, share []byte) error {
 		s.log.Error("repairing the file of a key share", zap.Stringer("share", k), zap.Error(damage))
 	}
 	if err := s.save(k, share); err != nil {
-		s.shares[k] = nil // the state of the file is unknown
+		s.shares[k] = nil // the failed write left the file in an unknown state, so it must be read again
 		return fmt.Errorf("store key share %s: %w", k, err)
 	}
 	s.shares[k] = bytes.Clone(share)
 	return nil
 }
 
-// save writes a share's file. It overwrites a damaged file in place, so that the disk
-// keeps no second copy of the share.
+// save writes a key share's file. It overwrites a damaged file in place, so that the disk keeps no second copy of
+// the share.
 func (s *Store) save(k shareKey, share []byte) error {
 	b := encodeFile(shareMagic, k, share)
 	defer clear(b)
@@ -165,7 +168,7 @@ func (s *Store) save(k shareKey, share []byte) error {
 	return s.createAtomically(k.shareFile(), b)
 }
 
-// createAtomically atomically creates a file.
+// createAtomically creates the file name with the content b, so that a crash leaves either the whole file or none.
 func (s *Store) createAtomically(name string, b []byte) error {
 	if err := s.overwriteAndDeleteFile(name + tempSuffix); err != nil {
 		return err
@@ -179,7 +182,7 @@ func (s *Store) createAtomically(name string, b []byte) error {
 	return s.dir.Sync()
 }
 
-// Get returns a share. It fails with ErrNotFound, ErrDestroyed or ErrDamaged.
+// Get returns a key share. It fails with ErrNotFound, ErrDestroyed or ErrDamaged.
 func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	k, err := newShareKey(tenant, id)
 	if err != nil {
@@ -204,9 +207,9 @@ func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	return bytes.Clone(share), nil
 }
 
-// Check reads and verifies a share's file. It repairs a damaged file if the share is in
-// memory. Otherwise it returns ErrDamaged or the disk's error, and Put can repair the
-// file. It can also return ErrNotFound or ErrDestroyed.
+// Check reads and verifies a key share's file. It repairs a damaged file if the share is in memory. Otherwise it
+// returns ErrDamaged or the disk's error, and Put can repair the file. It can also return ErrNotFound or
+// ErrDestroyed.
 func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
 	k, err := newShareKey(tenant, id)
 	if err != nil {
@@ -234,14 +237,14 @@ func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
 	return nil
 }
 
-// verifyFile reads a share's file and checks it.
+// verifyFile reads a key share's file and checks it.
 func (s *Store) verifyFile(k shareKey) error {
 	share, err := s.load(k)
 	clear(share)
 	return err
 }
 
-// load reads and verifies a share's file.
+// load reads and verifies a key share's file.
 func (s *Store) load(k shareKey) ([]byte, error) {
 	b, err := s.dir.Read(k.shareFile(), fileSize+1)
 	defer clear(b)
@@ -254,7 +257,7 @@ func (s *Store) load(k shareKey) ([]byte, error) {
 	return decodeShare(b, k)
 }
 
-// Has reports whether this node has the share's file and has not destroyed the share.
+// Has reports whether this node has the key share's file and has not destroyed the share.
 func (s *Store) Has(tenant bulkhead.TenantID, id []byte) bool {
 	k, err := newShareKey(tenant, id)
 	if err != nil {
@@ -267,7 +270,7 @@ func (s *Store) Has(tenant bulkhead.TenantID, id []byte) bool {
 	return exists && !destroyed
 }
 
-// List returns the shares on this node, sorted by tenant.
+// List returns the key shares on this node, sorted by tenant.
 func (s *Store) List() []Ref {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,7 +286,7 @@ func (s *Store) List() []Ref {
 	return out
 }
 
-// Close clears the shares in memory. The store must not be used afterward.
+// Close clears the key shares in memory. The store must not be used afterward.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
