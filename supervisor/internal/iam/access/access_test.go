@@ -26,7 +26,7 @@ func isAllowed(rule access.Rule, p access.Principal, resource access.Resource) b
 	return verdict == access.Allow
 }
 
-func TestRulesAreWellFormed(t *testing.T) {
+func TestAccessRulesAreWellFormed(t *testing.T) {
 	seen := map[string]bool{}
 	for _, rule := range access.Table() {
 		if rule.Action == "" || seen[rule.Action] {
@@ -96,7 +96,7 @@ func TestAuditorsCanNeitherMakeChangesNorReadTenantContent(t *testing.T) {
 	}
 }
 
-func TestVerdictDependsOnRoleEnvironmentAndOwner(t *testing.T) {
+func TestAccessDecisionDependsOnRoleEnvironmentAndResourceOwner(t *testing.T) {
 	jo := access.Principal{
 		Subject: "s",
 		Email:   "Jo@Bank.example",
@@ -143,7 +143,7 @@ func TestVerdictDependsOnRoleEnvironmentAndOwner(t *testing.T) {
 	}
 }
 
-func TestRolesCanWriteOnlyTheirManifestKinds(t *testing.T) {
+func TestEachRoleCanWriteOnlyThePermittedKindsOfConfigurationObjects(t *testing.T) {
 	writable := map[access.Role][]manifest.Kind{
 		access.PlatformAdmin: manifest.Kinds(),
 		access.Owner:         {"Project", "ServiceAccount", "Provider", "Route", "Policy", "Model", "PriceBook", "AlertRule", "Instructions"},

@@ -14,7 +14,7 @@ import (
 var updateGolden = flag.Bool("update", false, "regenerate TABLE.md")
 
 func TestPermissionsMarkdownTableMatchesAccessRules(t *testing.T) {
-	want := tableMarkdown()
+	want := permissionsTableMarkdown()
 	if *updateGolden {
 		if err := os.WriteFile("TABLE.md", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -29,8 +29,8 @@ func TestPermissionsMarkdownTableMatchesAccessRules(t *testing.T) {
 	}
 }
 
-// In tableHeader and tableFooter, a tilde stands for a backquote.
-const tableHeader = `# Permissions
+// In permissionsMarkdownHeader and permissionsMarkdownFooter, a tilde stands for a backquote.
+const permissionsMarkdownHeader = `# Permissions
 
 This page is generated from the rule table in this package, which the admin API enforces. A test keeps the two equal.
 
@@ -44,17 +44,17 @@ This page is generated from the rule table in this package, which the admin API 
 |---|---|---|---|---|---|---|---|---|
 `
 
-const tableFooter = `
+const permissionsMarkdownFooter = `
 The admin token has the role platform-admin. While no identity provider is configured, it can also access tenants' content.
 
 With ~apply~ and ~delete-object~, a tenant owner can write the kinds Project, ServiceAccount, Provider, Route, Policy, Model, PriceBook,
 AlertRule and Instructions in that tenant. A power user can write only ServiceAccount.
 `
 
-// tableMarkdown formats the rules with a row for each operation and a column for each role.
-func tableMarkdown() string {
+// permissionsTableMarkdown formats the rules with a row for each operation and a column for each role.
+func permissionsTableMarkdown() string {
 	var b strings.Builder
-	b.WriteString(tableHeader)
+	b.WriteString(permissionsMarkdownHeader)
 	for _, rule := range access.Table() {
 		cells := []string{"~" + rule.Action + "~", platformRoleMarkdownCell(rule, access.PlatformAdmin), platformRoleMarkdownCell(rule, access.Auditor)}
 		for _, role := range []access.Role{access.Owner, access.PowerUser, access.User, access.Auditor} {
@@ -63,7 +63,7 @@ func tableMarkdown() string {
 		cells = append(cells, textIf(rule.RequiresReason, "required"), textIf(!rule.Unaudited, "yes"))
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | "))
 	}
-	b.WriteString(tableFooter)
+	b.WriteString(permissionsMarkdownFooter)
 	return strings.ReplaceAll(b.String(), "~", "`")
 }
 

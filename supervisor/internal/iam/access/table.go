@@ -23,8 +23,8 @@ var (
 	anyTenantRole    = []Role{Owner, PowerUser, User, Auditor}
 )
 
-// rules has one entry for each operation, in the order of TABLE.md.
-var rules = []Rule{
+// operationRules has one entry for each operation, in the order of TABLE.md.
+var operationRules = []Rule{
 	// Operations on sign-in sessions.
 	{Action: "sign-in", Public: true, Unaudited: true},
 	{Action: "whoami", AnyAuthenticated: true, Unaudited: true},
@@ -137,11 +137,11 @@ var rules = []Rule{
 }
 
 // Table returns the rules of all operations.
-func Table() []Rule { return slices.Clone(rules) }
+func Table() []Rule { return slices.Clone(operationRules) }
 
 // Find returns the rule of an operation.
 func Find(action string) (Rule, bool) {
-	for _, rule := range rules {
+	for _, rule := range operationRules {
 		if rule.Action == action {
 			return rule, true
 		}

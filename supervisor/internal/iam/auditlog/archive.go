@@ -68,7 +68,7 @@ func (s *Store) archiveIfDue(ctx context.Context) error {
 		return nil
 	}
 
-	first, ok := s.nextArchiveStart(ctx, logs.View)
+	first, ok := s.firstRecordIndexOfNextArchive(ctx, logs.View)
 	if !ok {
 		return nil
 	}
@@ -85,7 +85,7 @@ func (s *Store) archiveIfDue(ctx context.Context) error {
 
 // isArchiveDue reports whether the audit records that are not archived yet are enough for a new archive file.
 func (logs snapshot) isArchiveDue() bool {
-	pending := logs.unarchivedRecords()
+	pending := logs.unarchivedRecordCount()
 	if stateHoldsTooManyAuditRecords(logs.View) {
 		return pending > 0
 	}
@@ -95,9 +95,9 @@ func (logs snapshot) isArchiveDue() bool {
 	return pending >= recordsPerArchive
 }
 
-// nextArchiveStart returns the index of the first audit record that belongs in the next archive file. It returns
+// firstRecordIndexOfNextArchive returns the index of the first audit record that belongs in the next archive file. It returns
 // false if the previous file must be replicated first.
-func (s *Store) nextArchiveStart(ctx context.Context, view *state.View) (first uint64, ok bool) {
+func (s *Store) firstRecordIndexOfNextArchive(ctx context.Context, view *state.View) (first uint64, ok bool) {
 	archives := view.AuditArchives()
 	if len(archives) == 0 {
 		return 1, true
@@ -106,7 +106,7 @@ func (s *Store) nextArchiveStart(ctx context.Context, view *state.View) (first u
 
 	// The previous archive file may have been lost with the leader that wrote it. If the replicated state still
 	// holds its records, the next archive replaces it.
-	isLocal := s.hasFiles(previous.Files)
+	isLocal := s.hasArchiveFiles(previous.Files)
 	if !isLocal && stateStillHoldsRecordsFrom(view, previous.First) {
 		return previous.First, true
 	}
@@ -128,8 +128,8 @@ func stateStillHoldsRecordsFrom(view *state.View, first uint64) bool {
 	return view.AuditSince(first-1, func(state.AuditLine) bool { return false })
 }
 
-// hasFiles reports whether this node has all of the given archive files.
-func (s *Store) hasFiles(files []command.AuditFile) bool {
+// hasArchiveFiles reports whether this node has all of the given archive files.
+func (s *Store) hasArchiveFiles(files []command.AuditFile) bool {
 	for _, file := range files {
 		f, err := s.cfg.Files.Open(file.SHA256)
 		if err != nil {

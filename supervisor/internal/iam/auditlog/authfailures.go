@@ -12,8 +12,8 @@ import (
 
 const (
 	authFailureFlushInterval = time.Minute
-	finalFlushTimeout        = time.Second
-	maxFailureSources        = 64
+	shutdownFlushTimeout     = time.Second
+	maxAuthFailureSources    = 64
 )
 
 // AuthFailures counts failed authentications and records the counts in the platform's audit log. Recording
@@ -23,9 +23,9 @@ const (
 type AuthFailures struct {
 	log *zap.Logger
 
-	mu             sync.Mutex
-	countsBySource map[failureSource]int64
-	overflowCount  int64 // number of failures from sources beyond the limit of maxFailureSources
+	mu                           sync.Mutex
+	countsBySource               map[failureSource]int64
+	failuresFromUntrackedSources int64 // number of failures from sources beyond the limit of maxAuthFailureSources
 }
 
 // failureSource is the origin of failed authentications. The zero value stands for all sources that were not
@@ -52,11 +52,11 @@ func (f *AuthFailures) add(source failureSource, n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, isTracked := f.countsBySource[source]
-	hasRoom := isTracked || len(f.countsBySource) < maxFailureSources
+	hasRoom := isTracked || len(f.countsBySource) < maxAuthFailureSources
 	if hasRoom && source != (failureSource{}) {
 		f.countsBySource[source] += n
 	} else {
-		f.overflowCount += n
+		f.failuresFromUntrackedSources += n
 	}
 }
 
@@ -64,7 +64,7 @@ func (f *AuthFailures) add(source failureSource, n int64) {
 func (f *AuthFailures) Pending() (sources int, failures int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	failures = f.overflowCount
+	failures = f.failuresFromUntrackedSources
 	for _, n := range f.countsBySource {
 		failures += n
 	}
@@ -84,7 +84,7 @@ func (f *AuthFailures) Run(ctx context.Context, recorder EventRecorder) {
 		}
 	}
 
-	finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalFlushTimeout)
+	finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownFlushTimeout)
 	defer cancel()
 	f.flush(finalCtx, recorder)
 }
@@ -110,11 +110,11 @@ func (f *AuthFailures) takeCounts() map[failureSource]int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	counts := f.countsBySource
-	if f.overflowCount > 0 {
-		counts[failureSource{}] = f.overflowCount
+	if f.failuresFromUntrackedSources > 0 {
+		counts[failureSource{}] = f.failuresFromUntrackedSources
 	}
 	f.countsBySource = map[failureSource]int64{}
-	f.overflowCount = 0
+	f.failuresFromUntrackedSources = 0
 	return counts
 }
 

@@ -67,7 +67,7 @@ func TestNumberOfAuditEventsForAuthFailuresIsBounded(t *testing.T) {
 	// its limit.
 	recorder := &fakeRecorder{err: errors.New("no quorum")}
 	for flushes := range 4 {
-		if sources, n := failures.Pending(); sources != maxFailureSources || n != total {
+		if sources, n := failures.Pending(); sources != maxAuthFailureSources || n != total {
 			t.Fatalf("after %d failed flushes, %d failures from %d sources are pending", flushes, n, sources)
 		}
 		failures.flush(t.Context(), recorder)
@@ -79,7 +79,7 @@ func TestNumberOfAuditEventsForAuthFailuresIsBounded(t *testing.T) {
 	for _, event := range recorder.recorded() {
 		recorded += event.Count
 	}
-	if events := len(recorder.recorded()); events != maxFailureSources+1 || recorded != total {
-		t.Errorf("got %d failures in %d events, want %d in %d", recorded, events, total, maxFailureSources+1)
+	if events := len(recorder.recorded()); events != maxAuthFailureSources+1 || recorded != total {
+		t.Errorf("got %d failures in %d events, want %d in %d", recorded, events, total, maxAuthFailureSources+1)
 	}
 }

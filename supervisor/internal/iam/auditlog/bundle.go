@@ -57,10 +57,10 @@ func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 	}
 
 	bundle := &bundleWriter{
-		out:               bufio.NewWriterSize(w, bundleBufferSize),
-		key:               s.verifierKey,
-		log:               log,
-		hashChainVerifier: audit.NewVerifier(audit.Log{Name: name}),
+		out:                bufio.NewWriterSize(w, bundleBufferSize),
+		checkpointVerifier: s.verifierKey,
+		log:                log,
+		hashChainVerifier:  audit.NewVerifier(audit.Log{Name: name}),
 	}
 	if err := writeJSONLine(bundle.out, bundleHeader{Format: bundleFormat, Log: name, Records: log.Size, Key: s.cfg.Key}); err != nil {
 		return err
@@ -81,10 +81,10 @@ func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 
 // bundleWriter writes the body of an exported audit log (a bundle), and verifies each line before writing it.
 type bundleWriter struct {
-	out               *bufio.Writer
-	key               note.Verifier
-	log               audit.Log
-	hashChainVerifier *audit.Verifier
+	out                *bufio.Writer
+	checkpointVerifier note.Verifier
+	log                audit.Log
+	hashChainVerifier  *audit.Verifier
 }
 
 // writeLine copies an audit record or archived checkpoint to the export, unless it belongs to another log or all
@@ -104,7 +104,7 @@ func (b *bundleWriter) writeLine(line []byte) error {
 }
 
 func (b *bundleWriter) writeCheckpoint(signed []byte) error {
-	checkpoint, err := verifyAndParseCheckpoint(b.log.Name, signed, b.key)
+	checkpoint, err := verifyAndParseCheckpoint(b.log.Name, signed, b.checkpointVerifier)
 	if err != nil {
 		return fmt.Errorf("export %s: %w", b.log.Name, err)
 	}
@@ -152,19 +152,19 @@ type BundleReport struct {
 func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, bundleBufferSize), audit.MaxLine+2)
-	bundle := &bundleReader{lines: lines, key: key}
+	bundle := &bundleReader{lines: lines, checkpointVerifier: key}
 	err := bundle.verify()
 	return bundle.report, err
 }
 
 // bundleReader holds the state of VerifyBundle while it reads and verifies an exported audit log.
 type bundleReader struct {
-	lines             *bufio.Scanner
-	key               note.Verifier
-	header            bundleHeader
-	hashChainVerifier *audit.Verifier
-	signedRecordCount uint64 // number of records that the newest checkpoint covers
-	report            BundleReport
+	lines              *bufio.Scanner
+	checkpointVerifier note.Verifier
+	header             bundleHeader
+	hashChainVerifier  *audit.Verifier
+	signedRecordCount  uint64 // number of records that the newest checkpoint covers
+	report             BundleReport
 }
 
 func (b *bundleReader) verify() error {
@@ -208,7 +208,7 @@ func (b *bundleReader) readBody() error {
 		case err == nil && control.Checkpoint != "":
 			err = b.addCheckpoint([]byte(control.Checkpoint))
 		case err == nil && control.End > 0:
-			return b.checkEnd(control.End)
+			return b.checkRecordCountsAgree(control.End)
 		default:
 			// Invalid JSON is also treated as a record, so that the error names its sequence number.
 			err = b.addRecord(line)
@@ -225,7 +225,7 @@ func (b *bundleReader) readBody() error {
 }
 
 func (b *bundleReader) addCheckpoint(signed []byte) error {
-	checkpoint, err := verifyAndParseCheckpoint(b.report.Log, signed, b.key)
+	checkpoint, err := verifyAndParseCheckpoint(b.report.Log, signed, b.checkpointVerifier)
 	if err != nil {
 		return err
 	}
@@ -249,8 +249,8 @@ func (b *bundleReader) addRecord(line []byte) error {
 	return nil
 }
 
-// checkEnd checks that the header, the end marker and the newest checkpoint agree with the number of records.
-func (b *bundleReader) checkEnd(endMarker uint64) error {
+// checkRecordCountsAgree checks that the header, the end marker and the newest checkpoint agree with the number of records.
+func (b *bundleReader) checkRecordCountsAgree(endMarker uint64) error {
 	if err := b.hashChainVerifier.Finish(); err != nil {
 		return err
 	}

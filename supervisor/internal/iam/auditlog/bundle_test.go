@@ -47,7 +47,7 @@ func TestAuditExportIsVerifiedWithThePublicKey(t *testing.T) {
 }
 
 func TestAuditExportIncludesArchivedRecords(t *testing.T) {
-	c, leader := newArchivedCluster(t)
+	c, leader := newClusterWithArchivedRecords(t)
 	var bundle bytes.Buffer
 	requireNoError(t, leader.Export(t.Context(), acmeLog, &bundle))
 	if report, err := VerifyBundle(&bundle, newVerifier(t, c.verifierKey)); err != nil || report.Records != 1010 {
@@ -102,7 +102,7 @@ func TestChangingAnyByteOfTheRecordsInvalidatesTheAuditExport(t *testing.T) {
 	if testing.Short() {
 		step = 7
 	}
-	for i := bytes.Index(bundle, recordPrefix(1)); i < len(bundle); i += step {
+	for i := bytes.Index(bundle, recordJSONPrefix(1)); i < len(bundle); i += step {
 		changed := bytes.Clone(bundle)
 		changed[i] ^= 1
 		if _, err := VerifyBundle(bytes.NewReader(changed), key); err == nil {
@@ -111,7 +111,7 @@ func TestChangingAnyByteOfTheRecordsInvalidatesTheAuditExport(t *testing.T) {
 	}
 }
 
-func TestExportOfAMissingLogFails(t *testing.T) {
+func TestExportOfAMissingAuditLogFails(t *testing.T) {
 	err := newNode(newFakeCluster(t), nil).Export(t.Context(), "tenant/ghost", io.Discard)
 	if coded, ok := errors.AsType[*bulkhead.Error](err); !ok || coded.Code != bulkhead.CodeLogNotFound {
 		t.Errorf("error = %v, want the code %s", err, bulkhead.CodeLogNotFound)

@@ -14,10 +14,10 @@ const (
 	integrityCheckInterval = 24 * time.Hour
 
 	// After an integrity check of the audit logs has failed or found damage, the next check follows after
-	// minRecheckDelay plus recheckDelayPerCheckDuration times the duration of the last one. This limits rechecking
+	// minIntegrityRecheckDelay plus recheckDelayToCheckDurationRatio times the duration of the last one. This limits rechecking
 	// to about 5% of the time.
-	minRecheckDelay              = 5 * time.Second
-	recheckDelayPerCheckDuration = 20
+	minIntegrityRecheckDelay         = 5 * time.Second
+	recheckDelayToCheckDurationRatio = 20
 
 	// missingFileStartupGracePeriod is how long after the node starts a missing archive file is not yet reported as damage,
 	// because it may still be fetched from another node.
@@ -37,11 +37,11 @@ func (s *Store) runIntegrityChecker(ctx context.Context, recorder EventRecorder)
 
 		wait := integrityCheckInterval
 		if err != nil || s.Damaged() > 0 {
-			wait = minRecheckDelay + recheckDelayPerCheckDuration*time.Since(start)
+			wait = minIntegrityRecheckDelay + recheckDelayToCheckDurationRatio*time.Since(start)
 		}
 		select {
 		case <-time.After(wait):
-		case <-s.checkRequested:
+		case <-s.integrityCheckRequested:
 		case <-ctx.Done():
 		}
 	}
@@ -50,7 +50,7 @@ func (s *Store) runIntegrityChecker(ctx context.Context, recorder EventRecorder)
 // requestIntegrityCheck makes runIntegrityChecker start its next check immediately.
 func (s *Store) requestIntegrityCheck() {
 	select {
-	case s.checkRequested <- struct{}{}:
+	case s.integrityCheckRequested <- struct{}{}:
 	default:
 	}
 }
@@ -60,7 +60,7 @@ func (s *Store) requestIntegrityCheck() {
 func (s *Store) waitUntilCaughtUp(ctx context.Context) {
 	fetchDeadline := time.Now().Add(missingFileStartupGracePeriod)
 	for ctx.Err() == nil {
-		isFetching := s.canFetchMissingFiles() && time.Now().Before(fetchDeadline)
+		isFetching := s.canFetchMissingArchiveFiles() && time.Now().Before(fetchDeadline)
 		if s.cfg.IsCurrent() && s.Ready() == nil && !isFetching {
 			return
 		}
@@ -68,8 +68,8 @@ func (s *Store) waitUntilCaughtUp(ctx context.Context) {
 	}
 }
 
-// canFetchMissingFiles reports whether this node lacks archive files and has peers that may have them.
-func (s *Store) canFetchMissingFiles() bool {
+// canFetchMissingArchiveFiles reports whether this node lacks archive files and has peers that may have them.
+func (s *Store) canFetchMissingArchiveFiles() bool {
 	return len(s.cfg.View().Nodes()) > 1 && len(s.cfg.Files.Missing()) > 0
 }
 

@@ -25,12 +25,12 @@ const (
 
 // Groups of audit event actions that several compliance controls refer to.
 var (
-	auditLogReadActions = []string{"audit", "verify-audit", "export-audit", "audit-key"}
-	credentialChanges   = []string{
+	auditLogReadActions     = []string{"audit", "verify-audit", "export-audit", "audit-key"}
+	credentialChangeActions = []string{
 		"create-key", "rotate-key", "revoke-key", "revoke-keys", "unwrap-key", "create-grant", "revoke-grant", "create-join-token",
 	}
-	objectChanges = []string{"apply", "delete-object", "add-plugin", "remove-plugin", "remove-node"}
-	adminActions  = []string{
+	configChangeActions = []string{"apply", "delete-object", "add-plugin", "remove-plugin", "remove-node"}
+	adminActions        = []string{
 		"apply", "delete-object", "suspend-tenant", "resume-tenant",
 		"drain-node", "transfer-leadership", "save-snapshot", "restore-snapshot",
 	}
@@ -75,7 +75,7 @@ var complianceControls = []Control{
 		Item:           "10.2.1.5",
 		Requirement:    "changes to credentials",
 		Implementation: "changes to keys, one-time links, grants and join tokens are recorded",
-		Actions:        credentialChanges,
+		Actions:        credentialChangeActions,
 		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited"},
 	},
 	{
@@ -91,7 +91,7 @@ var complianceControls = []Control{
 		Item:           "10.2.1.7",
 		Requirement:    "creation and deletion of system objects",
 		Implementation: "the event contains the object before and after the change",
-		Actions:        objectChanges,
+		Actions:        configChangeActions,
 		Tests:          []string{"TestEveryOperationIsAuthorizedAndAudited"},
 	},
 	{

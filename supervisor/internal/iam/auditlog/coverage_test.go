@@ -17,7 +17,7 @@ const repoRoot = "../../../.."
 
 var updateGolden = flag.Bool("update", false, "regenerate COMPLIANCE.md")
 
-func TestComplianceControlsCiteExistingActionsAndTests(t *testing.T) {
+func TestComplianceControlsCiteOnlyExistingAuditActionsAndTestFunctions(t *testing.T) {
 	isRecorded := map[string]bool{}
 	for _, rule := range access.Table() {
 		isRecorded[rule.Action] = !rule.Unaudited
@@ -126,13 +126,13 @@ func complianceMarkdown() string {
 			standard = c.Standard
 			fmt.Fprintf(&b, "\n## %s\n\n| Item | Requirement | Implementation | Events | Tests |\n|---|---|---|---|---|\n", standard)
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", c.Item, c.Requirement, c.Implementation, codeList(c.Actions), codeList(c.Tests))
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", c.Item, c.Requirement, c.Implementation, markdownCodeList(c.Actions), markdownCodeList(c.Tests))
 	}
 	return b.String()
 }
 
-// codeList formats names as comma-separated Markdown code spans.
-func codeList(names []string) string {
+// markdownCodeList formats names as comma-separated Markdown code spans.
+func markdownCodeList(names []string) string {
 	if len(names) == 0 {
 		return ""
 	}

@@ -92,8 +92,8 @@ func (c *fakeCluster) signAllLogs() {
 	requireNoError(c.t, c.newCheckpointer(alwaysTrue).commitCheckpoints(c.t.Context(), c.View().AuditLogs()))
 }
 
-// retainedRecords returns the number of records in the replicated state.
-func (c *fakeCluster) retainedRecords() int {
+// recordCountInRaftState returns the number of records in the replicated state.
+func (c *fakeCluster) recordCountInRaftState() int {
 	n, _ := c.View().AuditRetained()
 	return n
 }
@@ -115,16 +115,16 @@ func newEvent(action string) audit.Event {
 // a test calls archive.
 type testNode struct {
 	*Store
-	t            *testing.T
-	dir          string
-	blobs        *blob.Store
-	isReplicated bool // result of StoreConfig.IsReplicated
+	t                      *testing.T
+	dir                    string
+	blobs                  *blob.Store
+	archiveFilesReplicated bool // result of StoreConfig.IsReplicated
 }
 
 // newNode returns a node of c with an empty directory. If peer is not nil, the node can fetch its files.
 func newNode(c *fakeCluster, peer *testNode) *testNode {
 	c.t.Helper()
-	n := &testNode{t: c.t, dir: c.t.TempDir(), isReplicated: true}
+	n := &testNode{t: c.t, dir: c.t.TempDir(), archiveFilesReplicated: true}
 	blobConfig := blob.Config{
 		Dir:           n.dir,
 		Mode:          0o400,
@@ -136,7 +136,7 @@ func newNode(c *fakeCluster, peer *testNode) *testNode {
 		Referenced:    n.referencedBlobs,
 	}
 	if peer != nil {
-		blobConfig.Transport = dirTransport(peer.dir)
+		blobConfig.Transport = peerDirectoryTransport(peer.dir)
 	}
 	n.blobs = blob.Open(blobConfig)
 
@@ -149,7 +149,7 @@ func newNode(c *fakeCluster, peer *testNode) *testNode {
 		View:         c.View,
 		IsLeader:     alwaysTrue,
 		IsCurrent:    alwaysTrue,
-		IsReplicated: func(context.Context, []command.AuditFile) bool { return n.isReplicated },
+		IsReplicated: func(context.Context, []command.AuditFile) bool { return n.archiveFilesReplicated },
 		Signer:       c.signer,
 		Key:          c.verifierKey,
 	})
@@ -166,9 +166,9 @@ func (n *testNode) referencedBlobs() map[string]blob.Item {
 	return items
 }
 
-// archive writes the audit records that are due to an archive file, without waiting for the minimum interval
+// archiveDueRecords writes the audit records that are due to an archive file, without waiting for the minimum interval
 // between two files. It tries twice to show that a repetition has no further effect.
-func (n *testNode) archive() {
+func (n *testNode) archiveDueRecords() {
 	n.t.Helper()
 	for range 2 {
 		n.lastArchivedAt = time.Time{}
@@ -176,13 +176,15 @@ func (n *testNode) archive() {
 	}
 }
 
-// firstFilePath returns the local path of the oldest archive file.
-func (n *testNode) firstFilePath() string { return filepath.Join(n.dir, n.ArchivedFiles()[0].SHA256) }
+// oldestArchiveFilePath returns the local path of the oldest archive file.
+func (n *testNode) oldestArchiveFilePath() string {
+	return filepath.Join(n.dir, n.ArchivedFiles()[0].SHA256)
+}
 
-// editFirstFile replaces the content of the oldest archive file, which is read-only.
-func (n *testNode) editFirstFile(edit func([]byte) []byte) {
+// editOldestArchiveFile replaces the content of the oldest archive file, which is read-only.
+func (n *testNode) editOldestArchiveFile(edit func([]byte) []byte) {
 	n.t.Helper()
-	path := n.firstFilePath()
+	path := n.oldestArchiveFilePath()
 	content, err := os.ReadFile(path)
 	requireNoError(n.t, err)
 	requireNoError(n.t, os.Remove(path))
@@ -224,12 +226,12 @@ func (n *testNode) search(q Query) []audit.Record {
 	return records
 }
 
-// dirTransport is a blob.Transport that fetches files from another node's directory.
-type dirTransport string
+// peerDirectoryTransport is a blob.Transport that fetches files from another node's directory.
+type peerDirectoryTransport string
 
-func (dirTransport) HandleFiles(string, string) {}
+func (peerDirectoryTransport) HandleFiles(string, string) {}
 
-func (dir dirTransport) Fetch(_ context.Context, _, digest string, _ int64, w io.Writer, _ ...string) error {
+func (dir peerDirectoryTransport) Fetch(_ context.Context, _, digest string, _ int64, w io.Writer, _ ...string) error {
 	content, err := os.ReadFile(filepath.Join(string(dir), digest))
 	if err != nil {
 		return err

@@ -75,16 +75,16 @@ func (s *Store) Search(ctx context.Context, q Query, fn func(line []byte) error)
 		unarchived = append(unarchived, record.Line)
 		return true
 	})
-	if done, err := search.scan(ctx, unarchived); done || err != nil {
+	if done, err := search.emitMatchingRecords(ctx, unarchived); done || err != nil {
 		return err
 	}
 
-	for _, file := range slices.Backward(logs.files) {
+	for _, file := range slices.Backward(logs.archiveFiles) {
 		lines, err := s.readArchiveFile(file.SHA256)
 		if err != nil {
 			return err
 		}
-		if done, err := search.scan(ctx, lines); done || err != nil {
+		if done, err := search.emitMatchingRecords(ctx, lines); done || err != nil {
 			return err
 		}
 	}
@@ -98,9 +98,9 @@ type search struct {
 	emittedCount int
 }
 
-// scan passes the audit records in lines that match the query to s.emit, last line first. It returns true if no
+// emitMatchingRecords passes the audit records in lines that match the query to s.emit, last line first. It returns true if no
 // older record can be selected.
-func (s *search) scan(ctx context.Context, lines [][]byte) (done bool, err error) {
+func (s *search) emitMatchingRecords(ctx context.Context, lines [][]byte) (done bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}

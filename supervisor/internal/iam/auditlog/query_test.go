@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 )
 
-func TestSearchFiltersRecords(t *testing.T) {
+func TestAuditLogSearchReturnsOnlyRecordsMatchingTheQuery(t *testing.T) {
 	c := newFakeCluster(t)
 	start := c.now
 	for i := range 60 { // Record i+1 is committed i milliseconds after start.
@@ -66,7 +66,7 @@ func TestSearchFiltersRecords(t *testing.T) {
 	}
 }
 
-func TestSearchReturnsCallbackAndQueryErrors(t *testing.T) {
+func TestAuditLogSearchFailsOnCallbackErrorCancellationOrInvalidLogName(t *testing.T) {
 	c := newFakeCluster(t)
 	c.appendIdenticalEvents(acmeLog, 1)
 	node := newNode(c, nil)
@@ -86,7 +86,7 @@ func TestSearchReturnsCallbackAndQueryErrors(t *testing.T) {
 	}
 }
 
-func TestRecordTimesNeverDecrease(t *testing.T) {
+func TestAuditRecordTimestampsNeverDecrease(t *testing.T) {
 	c := newFakeCluster(t)
 	c.appendIdenticalEvents(acmeLog, 1)
 	c.now = c.now.Add(-time.Hour)

@@ -18,9 +18,9 @@ const (
 	defaultRecordTimeout = 5 * time.Second
 	proposeRetryInterval = 50 * time.Millisecond
 
-	// maxBatchDetailBytes limits the total size of the Before and After values of all audit events that are
+	// maxEventPayloadBytesPerBatch limits the total size of the Before and After values of all audit events that are
 	// committed in one Raft command.
-	maxBatchDetailBytes = 256 << 10
+	maxEventPayloadBytesPerBatch = 256 << 10
 )
 
 // Proposer commits commands to the replicated log. cluster.Node implements it.
@@ -58,7 +58,7 @@ type Recorder struct {
 
 	mu           sync.Mutex
 	queue        []*pendingEvent
-	isCommitting bool // whether commitQueue is running
+	isCommitting bool // whether commitQueuedEvents is running
 	closed       bool
 }
 
@@ -151,7 +151,7 @@ func (r *Recorder) enqueue(pending *pendingEvent) error {
 	r.queue = append(r.queue, pending)
 	if !r.isCommitting {
 		r.isCommitting = true
-		r.wg.Go(r.commitQueue)
+		r.wg.Go(r.commitQueuedEvents)
 	}
 	return nil
 }
@@ -163,9 +163,9 @@ func (r *Recorder) abandon(pending *pendingEvent) {
 	pending.abandoned = true
 }
 
-// commitQueue proposes batches until the queue is empty. It runs in its own goroutine, so that a proposal
+// commitQueuedEvents proposes batches until the queue is empty. It runs in its own goroutine, so that a proposal
 // that hangs does not block callers beyond their deadlines.
-func (r *Recorder) commitQueue() {
+func (r *Recorder) commitQueuedEvents() {
 	for {
 		batch := r.nextBatch()
 		if len(batch) == 0 {
@@ -190,7 +190,7 @@ func isCommandRejected(err error) bool {
 	return ok && coded.Kind != bulkhead.Unavailable && !errors.Is(err, command.ErrUnknownOutcome)
 }
 
-// nextBatch removes the events for one command from the queue. If there are none, it marks commitQueue as
+// nextBatch removes the events for one command from the queue. If there are none, it marks commitQueuedEvents as
 // stopped.
 func (r *Recorder) nextBatch() []*pendingEvent {
 	r.mu.Lock()
@@ -201,7 +201,7 @@ func (r *Recorder) nextBatch() []*pendingEvent {
 	for len(r.queue) > 0 && len(batch) < command.MaxAuditEntries {
 		next := r.queue[0]
 		detailBytes += len(next.entry.Event.Before) + len(next.entry.Event.After)
-		if len(batch) > 0 && detailBytes > maxBatchDetailBytes {
+		if len(batch) > 0 && detailBytes > maxEventPayloadBytesPerBatch {
 			break
 		}
 		r.queue = r.queue[1:]

@@ -48,7 +48,7 @@ func recordSampleApplyEvent(ctx context.Context, r *Recorder) error {
 	return r.Record(ctx, audit.Platform, newEvent("apply"))
 }
 
-func checkUnavailable(t *testing.T, err error) {
+func checkAuditUnavailableError(t *testing.T, err error) {
 	t.Helper()
 	coded, ok := errors.AsType[*bulkhead.Error](err)
 	if !ok || coded.Kind != bulkhead.Unavailable || coded.Code != bulkhead.CodeAuditUnavailable {
@@ -70,17 +70,17 @@ func TestAuditEventIsCommittedByTheTimeRecordReturns(t *testing.T) {
 	}
 }
 
-func TestRecordFailsBeforeRaftIfLogNameIsInvalidOrRecorderUnavailable(t *testing.T) {
+func TestAuditEventIsNotSubmittedToRaftIfLogNameIsInvalidOrRecorderIsUnavailable(t *testing.T) {
 	var sizes []int
 	proposer := slowProposer(0, &sizes)
 
 	r := newRecorder(proposer)
-	checkUnavailable(t, r.Record(t.Context(), "tenant/../x", newEvent("apply")))
+	checkAuditUnavailableError(t, r.Record(t.Context(), "tenant/../x", newEvent("apply")))
 	r.Close()
-	checkUnavailable(t, recordSampleApplyEvent(t.Context(), r))
+	checkAuditUnavailableError(t, recordSampleApplyEvent(t.Context(), r))
 
 	notReady := NewRecorder(RecorderConfig{Node: "n1", Proposer: proposer, Store: fakeStore{errors.New("disk full")}})
-	checkUnavailable(t, recordSampleApplyEvent(t.Context(), notReady))
+	checkAuditUnavailableError(t, recordSampleApplyEvent(t.Context(), notReady))
 	notReady.Close()
 
 	if len(sizes) != 0 {
@@ -88,7 +88,7 @@ func TestRecordFailsBeforeRaftIfLogNameIsInvalidOrRecorderUnavailable(t *testing
 	}
 }
 
-func TestConcurrentEventsAreBatched(t *testing.T) {
+func TestConcurrentAuditEventsAreCommittedInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const commitTime = 10 * time.Millisecond
 		var sizes []int
@@ -121,7 +121,7 @@ func TestConcurrentEventsAreBatched(t *testing.T) {
 	})
 }
 
-func TestRecordReturnsWithinItsTimeout(t *testing.T) {
+func TestRecordingAnAuditEventReturnsWithinTheTimeout(t *testing.T) {
 	proposers := map[string]proposerFunc{
 		"proposal hangs":             slowProposer(time.Hour, new([]int)),
 		"proposal succeeds too late": slowProposer(defaultRecordTimeout+100*time.Millisecond, new([]int)),
@@ -140,7 +140,7 @@ func TestRecordReturnsWithinItsTimeout(t *testing.T) {
 				for range 3 {
 					wg.Go(func() {
 						start := time.Now()
-						checkUnavailable(t, recordSampleApplyEvent(t.Context(), r))
+						checkAuditUnavailableError(t, recordSampleApplyEvent(t.Context(), r))
 						if elapsed := time.Since(start); elapsed > defaultRecordTimeout {
 							t.Errorf("Record took %v", elapsed)
 						}
@@ -163,7 +163,7 @@ func TestCanceledAuditEventIsNotSubmittedToRaft(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		start := time.Now()
-		checkUnavailable(t, recordSampleApplyEvent(ctx, r))
+		checkAuditUnavailableError(t, recordSampleApplyEvent(ctx, r))
 		if elapsed := time.Since(start); elapsed != 10*time.Millisecond {
 			t.Errorf("Record took %v, want it to end with its context", elapsed)
 		}
@@ -195,7 +195,7 @@ func TestCommitWithUnknownOutcomeIsRetriedWithTheSameCommandID(t *testing.T) {
 	})
 }
 
-func TestInvalidEventDoesNotFailItsBatch(t *testing.T) {
+func TestInvalidAuditEventDoesNotFailOtherEventsInItsBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		isInvalid := func(entry command.AuditEntry) bool { return entry.Event.Action == "action-5" }
 		r := newRecorder(proposerFunc(func(_ context.Context, _ string, cmd *command.AppendAudit) error {
@@ -220,7 +220,7 @@ func TestInvalidEventDoesNotFailItsBatch(t *testing.T) {
 	})
 }
 
-func TestStateMachineAcceptsTruncatedEvents(t *testing.T) {
+func TestOversizedAuditEventsAreTruncatedSoThatTheStateMachineAcceptsThem(t *testing.T) {
 	c := newFakeCluster(t)
 	r := newRecorder(c)
 	defer r.Close()

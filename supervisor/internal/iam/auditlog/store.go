@@ -59,8 +59,8 @@ type Store struct {
 	cfg         StoreConfig
 	verifierKey note.Verifier
 
-	checkRequested  chan struct{}
-	damagedLogCount atomic.Int64
+	integrityCheckRequested chan struct{}
+	damagedLogCount         atomic.Int64
 
 	lastArchivedAt time.Time // when the last archive file was written; used only by runArchiver
 	// lastReportedCorruptSeqByLog holds, for each audit log, the sequence number of the damaged record that was
@@ -80,7 +80,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Store{cfg: cfg, verifierKey: key, checkRequested: make(chan struct{}, 1), lastReportedCorruptSeqByLog: map[string]uint64{}}, nil
+	return &Store{cfg: cfg, verifierKey: key, integrityCheckRequested: make(chan struct{}, 1), lastReportedCorruptSeqByLog: map[string]uint64{}}, nil
 }
 
 // Run archives records and checks the audit logs until ctx is canceled. It reports damage and repairs to recorder.
@@ -99,7 +99,7 @@ func (s *Store) Key() string { return s.cfg.Key }
 func (s *Store) Damaged() int { return int(s.damagedLogCount.Load()) }
 
 // ArchivedFiles returns all archive files in order. Every node must have them.
-func (s *Store) ArchivedFiles() []command.AuditFile { return s.snapshot().files }
+func (s *Store) ArchivedFiles() []command.AuditFile { return s.snapshot().archiveFiles }
 
 // Ready implements ReadyChecker. It fails if the archive directory is missing or archiving has fallen behind.
 func (s *Store) Ready() error {
@@ -115,7 +115,7 @@ func (s *Store) Ready() error {
 	// maximum number. Archived records leave the replicated state only when the next file is written, and that
 	// needs a new record.
 	logs := s.snapshot()
-	if stateHoldsTooManyAuditRecords(logs.View) && logs.unarchivedRecords() > 0 {
+	if stateHoldsTooManyAuditRecords(logs.View) && logs.unarchivedRecordCount() > 0 {
 		return errors.New("too many audit records are waiting to be archived")
 	}
 	return nil
@@ -125,20 +125,20 @@ func (s *Store) Ready() error {
 // the replicated state.
 type snapshot struct {
 	*state.View
-	files             []command.AuditFile
+	archiveFiles      []command.AuditFile
 	lastArchivedIndex uint64 // index of the last record in files, counted over all audit logs
 }
 
 func (s *Store) snapshot() snapshot {
 	logs := snapshot{View: s.cfg.View()}
 	for _, archive := range logs.AuditArchives() {
-		logs.files = append(logs.files, archive.Files...)
+		logs.archiveFiles = append(logs.archiveFiles, archive.Files...)
 		logs.lastArchivedIndex = archive.Last
 	}
 	return logs
 }
 
-func (logs snapshot) unarchivedRecords() uint64 {
+func (logs snapshot) unarchivedRecordCount() uint64 {
 	return logs.AuditCount() - min(logs.lastArchivedIndex, logs.AuditCount())
 }
 
@@ -166,7 +166,7 @@ func (s *Store) readArchiveFile(digest string) ([][]byte, error) {
 
 // forEachLine calls fn with every record and archived checkpoint of all audit logs, oldest first.
 func (s *Store) forEachLine(ctx context.Context, logs snapshot, fn func(line []byte) error) error {
-	for _, file := range logs.files {
+	for _, file := range logs.archiveFiles {
 		if err := ctx.Err(); err != nil {
 			return err
 		}

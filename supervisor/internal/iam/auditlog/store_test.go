@@ -15,9 +15,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// newArchivedCluster returns a cluster whose leader has archived 1,000 audit records of the tenant acme and 100 of
+// newClusterWithArchivedRecords returns a cluster whose leader has archived 1,000 audit records of the tenant acme and 100 of
 // the platform in one file. The replicated state has 10 more records of acme.
-func newArchivedCluster(t *testing.T) (c *fakeCluster, leader *testNode) {
+func newClusterWithArchivedRecords(t *testing.T) (c *fakeCluster, leader *testNode) {
 	t.Helper()
 	c = newFakeCluster(t)
 	leader = newNode(c, nil)
@@ -26,7 +26,7 @@ func newArchivedCluster(t *testing.T) (c *fakeCluster, leader *testNode) {
 		c.appendIdenticalEvents(audit.Platform, 50)
 	}
 	c.signAllLogs()
-	leader.archive()
+	leader.archiveDueRecords()
 	c.appendIdenticalEvents(acmeLog, 10)
 
 	if n := len(c.View().AuditArchives()); n != 1 {
@@ -36,22 +36,22 @@ func newArchivedCluster(t *testing.T) (c *fakeCluster, leader *testNode) {
 }
 
 func TestAuditRecordsStayInRaftStateUntilTheirArchiveFileIsReplicated(t *testing.T) {
-	c, leader := newArchivedCluster(t)
+	c, leader := newClusterWithArchivedRecords(t)
 	leader.requireIntact(acmeLog, 1010)
 	if report := leader.requireIntact(audit.Platform, 100); report.Signed != 100 || report.Checkpoints < 2 {
 		t.Errorf("report = %+v, want the checkpoint to be in the file as well as in the state", report)
 	}
 
 	c.appendIdenticalEvents(acmeLog, 1100)
-	leader.isReplicated = false
-	leader.archive()
-	if n := c.retainedRecords(); n != 2210 {
+	leader.archiveFilesReplicated = false
+	leader.archiveDueRecords()
+	if n := c.recordCountInRaftState(); n != 2210 {
 		t.Fatalf("the state has %d records before the first file is replicated, want all 2210", n)
 	}
 
-	leader.isReplicated = true
-	leader.archive()
-	if n, files := c.retainedRecords(), len(leader.ArchivedFiles()); n != 1110 || files != 2 {
+	leader.archiveFilesReplicated = true
+	leader.archiveDueRecords()
+	if n, files := c.recordCountInRaftState(), len(leader.ArchivedFiles()); n != 1110 || files != 2 {
 		t.Fatalf("got %d records in the state and %d files, want 1110 and 2", n, files)
 	}
 	leader.requireIntact(acmeLog, 2110)
@@ -66,8 +66,8 @@ func TestAuditRecordsStayInRaftStateUntilTheirArchiveFileIsReplicated(t *testing
 	}
 }
 
-func TestArchiveFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
-	_, leader := newArchivedCluster(t)
+func TestAuditArchiveFilePermissionsAllowOnlyTheFileOwner(t *testing.T) {
+	_, leader := newClusterWithArchivedRecords(t)
 	requireNoError(t, filepath.WalkDir(leader.dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || path == leader.dir {
 			return err
@@ -81,15 +81,15 @@ func TestArchiveFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 }
 
 func TestNewLeaderRewritesAnAuditArchiveFileThatItDoesNotHave(t *testing.T) {
-	c, oldLeader := newArchivedCluster(t)
+	c, oldLeader := newClusterWithArchivedRecords(t)
 	newLeader := newNode(c, nil)
 	c.appendIdenticalEvents(acmeLog, 1100)
-	newLeader.archive()
+	newLeader.archiveDueRecords()
 
 	if archives := c.View().AuditArchives(); len(archives) != 1 || archives[0].Last != 2210 {
 		t.Errorf("archives = %+v, want one with all 2210 records", archives)
 	}
-	if oldLeader.hasFiles(newLeader.ArchivedFiles()) {
+	if oldLeader.hasArchiveFiles(newLeader.ArchivedFiles()) {
 		t.Error("the archive still refers to the old leader's file")
 	}
 	newLeader.requireIntact(acmeLog, 2110)
@@ -120,15 +120,17 @@ func truncateAt(lines [][]byte, i int) [][]byte    { return lines[:i] }
 // editRecord returns a copy of content in which edit was applied at acme's record with the number seq.
 func editRecord(content []byte, seq uint64, edit lineEdit) []byte {
 	lines := bytes.SplitAfter(bytes.Clone(content), []byte("\n"))
-	i := slices.IndexFunc(lines, func(line []byte) bool { return bytes.HasPrefix(line, recordPrefix(seq)) })
+	i := slices.IndexFunc(lines, func(line []byte) bool { return bytes.HasPrefix(line, recordJSONPrefix(seq)) })
 	return bytes.Join(edit(lines, i), nil)
 }
 
-func recordPrefix(seq uint64) []byte { return fmt.Appendf(nil, `{"log":%q,"seq":%d,`, acmeLog, seq) }
+func recordJSONPrefix(seq uint64) []byte {
+	return fmt.Appendf(nil, `{"log":%q,"seq":%d,`, acmeLog, seq)
+}
 
-func TestVerifyNamesTheFirstDamagedRecord(t *testing.T) {
-	_, leader := newArchivedCluster(t)
-	original, err := os.ReadFile(leader.firstFilePath())
+func TestAuditLogVerificationReportsTheFirstDamagedRecord(t *testing.T) {
+	_, leader := newClusterWithArchivedRecords(t)
+	original, err := os.ReadFile(leader.oldestArchiveFilePath())
 	requireNoError(t, err)
 
 	tests := []struct {
@@ -145,7 +147,7 @@ func TestVerifyNamesTheFirstDamagedRecord(t *testing.T) {
 		{"deleted last record", 1000, deleteLine},
 	}
 	for _, tt := range tests {
-		leader.editFirstFile(func([]byte) []byte { return editRecord(original, tt.seq, tt.edit) })
+		leader.editOldestArchiveFile(func([]byte) []byte { return editRecord(original, tt.seq, tt.edit) })
 		report := leader.verifyLog(acmeLog)
 		if report.OK || report.Findings[0].From != tt.seq || report.Root != "" {
 			t.Errorf("%s: report = %+v, want damage at record %d", tt.name, report, tt.seq)
@@ -162,8 +164,8 @@ func TestVerifyNamesTheFirstDamagedRecord(t *testing.T) {
 }
 
 func TestAuditLogCorruptionIsReportedOnceAndDoesNotBlockNewEvents(t *testing.T) {
-	c, leader := newArchivedCluster(t)
-	leader.editFirstFile(func(content []byte) []byte { return editRecord(content, 7, changeActor) })
+	c, leader := newClusterWithArchivedRecords(t)
+	leader.editOldestArchiveFile(func(content []byte) []byte { return editRecord(content, 7, changeActor) })
 
 	recorder := &fakeRecorder{err: errors.New("no quorum")}
 	if err := leader.checkLogs(t.Context(), recorder); err == nil {
@@ -182,22 +184,22 @@ func TestAuditLogCorruptionIsReportedOnceAndDoesNotBlockNewEvents(t *testing.T) 
 	requireNoError(t, leader.Ready())
 }
 
-func TestDamagedFileIsFetchedAgain(t *testing.T) {
-	c, leader := newArchivedCluster(t)
+func TestDamagedAuditArchiveFileIsFetchedAgainFromAnotherNode(t *testing.T) {
+	c, leader := newClusterWithArchivedRecords(t)
 	follower := newNode(c, leader)
 	stop := runInBackground(t, func(ctx context.Context) { follower.blobs.Run(ctx, make(chan struct{})) })
 	defer stop()
 	waitForFile := func() {
 		t.Helper()
 		testbed.Eventually(t, "the archive file to be fetched", func() bool {
-			_, err := os.Stat(follower.firstFilePath())
+			_, err := os.Stat(follower.oldestArchiveFilePath())
 			return err == nil
 		})
 	}
 	waitForFile()
 	follower.requireIntact(acmeLog, 1010)
 
-	follower.editFirstFile(func(content []byte) []byte { return editRecord(content, 1, changeActor) })
+	follower.editOldestArchiveFile(func(content []byte) []byte { return editRecord(content, 1, changeActor) })
 	recorder := new(fakeRecorder)
 	requireNoError(t, follower.checkLogs(t.Context(), recorder))
 	waitForFile()
@@ -209,7 +211,7 @@ func TestDamagedFileIsFetchedAgain(t *testing.T) {
 	follower.requireIntact(acmeLog, 1010)
 }
 
-func TestRecordFailsWithoutArchiveDirectory(t *testing.T) {
+func TestRecordingAnAuditEventFailsIfTheArchiveDirectoryIsMissing(t *testing.T) {
 	c := newFakeCluster(t)
 	node := newNode(c, nil)
 	recorder := NewRecorder(RecorderConfig{Node: "n1", Proposer: c, Store: node})
@@ -217,9 +219,9 @@ func TestRecordFailsWithoutArchiveDirectory(t *testing.T) {
 	record := func() error { return recorder.Record(t.Context(), audit.Platform, newEvent("apply")) }
 
 	requireNoError(t, os.RemoveAll(node.dir))
-	checkUnavailable(t, record())
+	checkAuditUnavailableError(t, record())
 	requireNoError(t, os.WriteFile(node.dir, nil, 0o600)) // a file in place of the directory
-	checkUnavailable(t, record())
+	checkAuditUnavailableError(t, record())
 
 	requireNoError(t, os.Remove(node.dir))
 	requireNoError(t, os.Mkdir(node.dir, 0o700))
@@ -227,7 +229,7 @@ func TestRecordFailsWithoutArchiveDirectory(t *testing.T) {
 	node.requireIntact(audit.Platform, 1)
 }
 
-func TestStoreIsNotReadyWhileArchivingIsBehind(t *testing.T) {
+func TestAuditStoreRefusesNewRecordsWhileTooManyAwaitArchiving(t *testing.T) {
 	c := newFakeCluster(t)
 	node := newNode(c, nil)
 	c.appendIdenticalEvents(audit.Platform, maxRecordsInRaftState)
@@ -239,15 +241,15 @@ func TestStoreIsNotReadyWhileArchivingIsBehind(t *testing.T) {
 
 	// Records leave the replicated state only when the following archive file is written. The first file therefore
 	// frees no space, but the store must accept the record that triggers the second file.
-	node.archive()
+	node.archiveDueRecords()
 	requireNoError(t, node.Ready())
 	c.appendIdenticalEvents(audit.Platform, 1)
 	if node.Ready() == nil {
 		t.Fatal("the store accepts more than one record beyond its limit")
 	}
 
-	node.archive()
-	if n := c.retainedRecords(); n != 1 {
+	node.archiveDueRecords()
+	if n := c.recordCountInRaftState(); n != 1 {
 		t.Fatalf("the state has %d records after the second archive, want 1", n)
 	}
 	requireNoError(t, node.Ready())

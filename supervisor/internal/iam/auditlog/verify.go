@@ -93,9 +93,9 @@ func (s *Store) verifyLogs(ctx context.Context, name string) ([]LogReport, error
 
 // logVerifier builds the report of one audit log from its lines.
 type logVerifier struct {
-	hashChainVerifier *audit.Verifier
-	key               note.Verifier
-	report            LogReport
+	hashChainVerifier  *audit.Verifier
+	checkpointVerifier note.Verifier
+	report             LogReport
 }
 
 // newLogVerifier returns a verifier that expects the audit log to have the record count and Merkle root given in
@@ -106,9 +106,9 @@ func newLogVerifier(log audit.Log, key note.Verifier) (*logVerifier, error) {
 		return nil, err
 	}
 	v := &logVerifier{
-		hashChainVerifier: audit.NewVerifier(audit.Log{Name: log.Name}),
-		key:               key,
-		report:            LogReport{Log: log.Name, Records: log.Size, Root: base64.StdEncoding.EncodeToString(root[:])},
+		hashChainVerifier:  audit.NewVerifier(audit.Log{Name: log.Name}),
+		checkpointVerifier: key,
+		report:             LogReport{Log: log.Name, Records: log.Size, Root: base64.StdEncoding.EncodeToString(root[:])},
 	}
 	v.recordFailure(v.hashChainVerifier.Expect(log.Size, root))
 	return v, nil
@@ -124,7 +124,7 @@ func (v *logVerifier) addLine(line []byte) {
 }
 
 func (v *logVerifier) addCheckpoint(signed []byte) {
-	checkpoint, err := verifyAndParseCheckpoint(v.report.Log, signed, v.key)
+	checkpoint, err := verifyAndParseCheckpoint(v.report.Log, signed, v.checkpointVerifier)
 	if err != nil {
 		v.recordFailure(err)
 		return

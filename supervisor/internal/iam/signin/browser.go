@@ -38,7 +38,7 @@ func (p Provider) Begin(ctx context.Context, redirect string) (Attempt, string, 
 	}
 	attempt := Attempt{Redirect: redirect, State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier()}
 	c.oauth.RedirectURL = redirect
-	options := append(p.authOptions(attempt.Verifier), oidc.Nonce(attempt.Nonce))
+	options := append(p.authorizationRequestOptions(attempt.Verifier), oidc.Nonce(attempt.Nonce))
 	return attempt, c.oauth.AuthCodeURL(attempt.State, options...), nil
 }
 
@@ -81,7 +81,7 @@ func (p Provider) SignInWithBrowser(ctx context.Context, show func(url string)) 
 		if result.err != nil {
 			return Token{}, result.err
 		}
-		return p.Finish(ctx, attempt, result.code)
+		return p.Finish(ctx, attempt, result.authorizationCode)
 	case <-ctx.Done():
 		return Token{}, fmt.Errorf("wait for the browser: %w", ctx.Err())
 	}
@@ -104,32 +104,32 @@ func serveCallback(ctx context.Context, listener net.Listener, handler http.Hand
 
 // callbackResult is the authorization code in a callback, or the provider's error.
 type callbackResult struct {
-	code string
-	err  error
+	authorizationCode string
+	err               error
 }
 
 // callbackHandler receives the browser's callback. Any web page can make a browser request a loopback address, so
 // only the first request with the expected OAuth state parameter counts.
 type callbackHandler struct {
-	state  string
-	result chan callbackResult
+	expectedOAuthState string
+	result             chan callbackResult
 }
 
 func newCallbackHandler(state string) *callbackHandler {
-	return &callbackHandler{state: state, result: make(chan callbackResult, 1)}
+	return &callbackHandler{expectedOAuthState: state, result: make(chan callbackResult, 1)}
 }
 
 func (h *callbackHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	query := req.URL.Query()
-	hasState := subtle.ConstantTimeCompare([]byte(query.Get("state")), []byte(h.state)) == 1
+	hasState := subtle.ConstantTimeCompare([]byte(query.Get("state")), []byte(h.expectedOAuthState)) == 1
 	if req.Method != http.MethodGet || req.URL.Path != callbackPath || !hasState {
 		http.Error(w, "This request does not belong to the sign-in that is in progress.", http.StatusBadRequest)
 		return
 	}
 
-	result := callbackResult{code: query.Get("code")}
+	result := callbackResult{authorizationCode: query.Get("code")}
 	page := "You are signed in. You may close this window."
-	if result.code == "" {
+	if result.authorizationCode == "" {
 		result.err = fmt.Errorf("the sign-in was refused: %.200q %.500q", query.Get("error"), query.Get("error_description"))
 		page = "The sign-in was refused. See the terminal for the reason."
 	}

@@ -22,7 +22,7 @@ func (p Provider) SignInWithDeviceCode(ctx context.Context, show func(url, code 
 	}
 
 	verifier := oauth2.GenerateVerifier()
-	device, err := c.oauth.DeviceAuth(ctx, p.authOptions(verifier)...)
+	device, err := c.oauth.DeviceAuth(ctx, p.authorizationRequestOptions(verifier)...)
 	if err != nil {
 		return Token{}, fmt.Errorf("request a device code from %s: %w", p.Issuer, err)
 	}

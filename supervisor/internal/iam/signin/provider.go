@@ -58,9 +58,9 @@ func (p Provider) withHTTPClient(ctx context.Context) context.Context {
 	return oidc.ClientContext(ctx, p.HTTP)
 }
 
-// authOptions returns the parameters that both the browser flow and the device code flow add to an authorization
+// authorizationRequestOptions returns the parameters that both the browser flow and the device code flow add to an authorization
 // request.
-func (p Provider) authOptions(pkceVerifier string) []oauth2.AuthCodeOption {
+func (p Provider) authorizationRequestOptions(pkceVerifier string) []oauth2.AuthCodeOption {
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(pkceVerifier)}
 	if p.Audience != "" {
 		options = append(options, oauth2.SetAuthURLParam("audience", p.Audience))

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxSessionBytes = 256 << 10
+	maxSessionFileBytes = 256 << 10
 
 	// staleLockAge is the age at which a lock file is assumed to be left over from a crashed process.
 	staleLockAge     = time.Minute
@@ -58,7 +58,7 @@ func Load(path string) (Session, error) {
 		return Session{}, fmt.Errorf("session %s has mode %04o; it must be a regular file with mode 0600", path, info.Mode().Perm())
 	}
 
-	raw, err := io.ReadAll(io.LimitReader(f, maxSessionBytes))
+	raw, err := io.ReadAll(io.LimitReader(f, maxSessionFileBytes))
 	if err != nil {
 		return Session{}, fmt.Errorf("read session: %w", err)
 	}

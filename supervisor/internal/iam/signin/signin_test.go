@@ -18,7 +18,7 @@ func sendCallback(handler *callbackHandler, method, target string) *httptest.Res
 	return w
 }
 
-func TestCallbackIgnoresUnrelatedRequests(t *testing.T) {
+func TestOAuthCallbackHandlerIgnoresUnrelatedRequests(t *testing.T) {
 	handler := newCallbackHandler("right")
 	for _, request := range []string{
 		"GET /callback?state=wrong&code=x",
@@ -42,7 +42,7 @@ func TestOnlyTheFirstOAuthCallbackIsAccepted(t *testing.T) {
 		t.Errorf("got %d %s, want a page without the code", w.Code, w.Body)
 	}
 	sendCallback(handler, "GET", "/callback?state=right&code=second")
-	if result := <-handler.result; result.code != "first" || result.err != nil {
+	if result := <-handler.result; result.authorizationCode != "first" || result.err != nil {
 		t.Errorf("result = %+v, want the first code", result)
 	}
 }

@@ -95,7 +95,7 @@ func New(cfg Config) (*Authenticator, error) {
 func (a *Authenticator) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, iss := range a.issuersByURL {
-		wg.Go(func() { iss.runRefresher(ctx) })
+		wg.Go(func() { iss.refreshKeysPeriodically(ctx) })
 	}
 	wg.Wait()
 }
@@ -183,11 +183,11 @@ func (a *Authenticator) verify(ctx context.Context, token string, now time.Time)
 		return nil, errInvalidToken.WithCause(err)
 	}
 
-	keyGeneration, err := iss.verifySignature(ctx, token, header)
+	keySetVersion, err := iss.verifySignature(ctx, token, header)
 	if err != nil {
 		return nil, err
 	}
-	return newIdentity(iss, claims, keyGeneration), nil
+	return newIdentity(iss, claims, keySetVersion), nil
 }
 
 // intersects reports whether two lists have an element in common.

@@ -34,16 +34,16 @@ func checkAllRejected(t *testing.T, idp *fakeIssuer, tokens map[string]string) {
 				t.Fatalf("%s: error on the data plane = %v", name, err)
 			}
 		}
-		checkToken(t, auth, "valid token after "+name, valid, codeAccepted)
+		checkAdminTokenResult(t, auth, "valid token after "+name, valid, codeAccepted)
 	}
 }
 
 func TestForgedAndMalformedTokensAreRejected(t *testing.T) {
 	idp := newFakeIssuer(t)
-	idp.rotate(newKey(t, "RS256"))
-	key, attackerKey := idp.key, newKey(t, "RS256")
+	idp.rotateSigningKey(newKey(t, "RS256"))
+	key, attackerKey := idp.signingKey, newKey(t, "RS256")
 	es384Key := newKey(t, "ES384")
-	idp.publish(es384Key)
+	idp.publishKey(es384Key)
 	rs512Key := key
 	rs512Key.algorithm = "RS512"
 
@@ -129,17 +129,17 @@ func TestSignedTokensWithInvalidClaimsAreRejected(t *testing.T) {
 func TestValidTokensAreAcceptedAndCached(t *testing.T) {
 	idp := newFakeIssuer(t)
 	rsaKey, edKey := newKey(t, "RS256"), newKey(t, "EdDSA")
-	idp.publish(rsaKey)
-	idp.publish(edKey)
+	idp.publishKey(rsaKey)
+	idp.publishKey(edKey)
 	claims := idp.claims(adminAudience, groupClaims("x", "admins"))
 
 	for name, token := range map[string]string{
 		"RS256":                 rsaKey.sign(t, nil, claims),
-		"ES256":                 idp.key.sign(t, nil, claims),
+		"ES256":                 idp.signingKey.sign(t, nil, claims),
 		"EdDSA":                 edKey.sign(t, nil, claims),
-		"no key ID":             idp.key.withID("").sign(t, nil, claims),
-		"type at+jwt":           idp.key.sign(t, jsonObject{"typ": "at+jwt"}, claims),
-		"type JWT":              idp.key.sign(t, jsonObject{"typ": "JWT"}, claims),
+		"no key ID":             idp.signingKey.withID("").sign(t, nil, claims),
+		"type at+jwt":           idp.signingKey.sign(t, jsonObject{"typ": "at+jwt"}, claims),
+		"type JWT":              idp.signingKey.sign(t, jsonObject{"typ": "JWT"}, claims),
 		"exp within clock skew": idp.adminToken(jsonObject{"groups": "admins", "exp": time.Now().Add(-maxClockSkew / 2).Unix()}),
 		"nbf within clock skew": idp.adminToken(jsonObject{"groups": "admins", "nbf": time.Now().Add(maxClockSkew / 2).Unix()}),
 		"several audiences":     idp.adminToken(jsonObject{"groups": "admins", "aud": []string{"wiki", "console"}}),
@@ -166,8 +166,8 @@ func TestTokenIsValidOnlyForTheAPIOfItsAudience(t *testing.T) {
 	auth := idp.newAuthenticator()
 	adminToken, dataToken := idp.adminToken(groupClaims("acme-dev")), idp.dataPlaneToken(groupClaims("acme-dev"))
 	for range 2 {
-		checkToken(t, auth, "data token on the admin API", dataToken, codeInvalid)
-		checkToken(t, auth, "admin token on the admin API", adminToken, codeAccepted)
+		checkAdminTokenResult(t, auth, "data token on the admin API", dataToken, codeInvalid)
+		checkAdminTokenResult(t, auth, "admin token on the admin API", adminToken, codeAccepted)
 		if _, err := auth.IdentifyUser(t.Context(), adminToken); errorCode(err) != codeInvalid {
 			t.Errorf("admin token on the data plane: error = %v", err)
 		}
@@ -180,11 +180,11 @@ func TestTokenIsValidOnlyForTheAPIOfItsAudience(t *testing.T) {
 	}
 }
 
-func TestCacheDoesNotMatchTokensWithACommonPrefix(t *testing.T) {
+func TestTokenCacheDoesNotConfuseTokensWithACommonPrefix(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
 	token := idp.adminToken(groupClaims("admins"))
-	checkToken(t, auth, "original token", token, codeAccepted)
+	checkAdminTokenResult(t, auth, "original token", token, codeAccepted)
 	if auth.cache.entries[sha256.Sum256([]byte(token))] == nil {
 		t.Fatal("the cache key is not the SHA-256 of the whole token")
 	}
@@ -196,7 +196,7 @@ func TestCacheDoesNotMatchTokensWithACommonPrefix(t *testing.T) {
 	}
 	for _, variant := range variants {
 		if variant != token {
-			checkToken(t, auth, variant, variant, codeInvalid)
+			checkAdminTokenResult(t, auth, variant, variant, codeInvalid)
 		}
 	}
 	if entries, fetches := len(auth.cache.entries), idp.takeFetchCount(); entries != 1 || fetches > onDemandFetchBurst {
@@ -210,7 +210,7 @@ func TestTokenCacheSizeIsBounded(t *testing.T) {
 	auth := idp.newAuthenticator()
 	auth.cache = newTokenCache(capacity)
 	for i := range 20 {
-		checkToken(t, auth, "new token", idp.adminToken(jsonObject{"jti": i}), codeAccepted)
+		checkAdminTokenResult(t, auth, "new token", idp.adminToken(jsonObject{"jti": i}), codeAccepted)
 		if n := len(auth.cache.entries); n > capacity {
 			t.Fatalf("the cache has %d entries", n)
 		}
@@ -219,7 +219,7 @@ func TestTokenCacheSizeIsBounded(t *testing.T) {
 
 func FuzzToken(f *testing.F) {
 	idp := newFakeIssuer(f)
-	idp.rotate(newKey(f, "EdDSA")) // Unlike ECDSA, Ed25519 has only one valid signature per message.
+	idp.rotateSigningKey(newKey(f, "EdDSA")) // Unlike ECDSA, Ed25519 has only one valid signature per message.
 	auth := idp.newAuthenticator()
 	valid := idp.adminToken(jsonObject{"groups": []string{"admins"}, "exp": 99999999999})
 	f.Add(valid)

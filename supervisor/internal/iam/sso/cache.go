@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	maxCachedTokens  = 8192
-	minSweepInterval = time.Second
+	maxCachedTokens         = 8192
+	minCacheCleanupInterval = time.Second
 )
 
 // tokenHash is the SHA-256 of a whole token, including its signature.
@@ -19,9 +19,9 @@ type tokenHash = [sha256.Size]byte
 type tokenCache struct {
 	capacity int
 
-	mu          sync.RWMutex
-	entries     map[tokenHash]*identity
-	lastSweepAt time.Time
+	mu            sync.RWMutex
+	entries       map[tokenHash]*identity
+	lastCleanupAt time.Time
 }
 
 func newTokenCache(capacity int) *tokenCache {
@@ -38,13 +38,13 @@ func (c *tokenCache) get(hash tokenHash, now time.Time) *identity {
 	return nil
 }
 
-// put adds a token. A full cache first drops its invalid entries, at most once per minSweepInterval, and then
+// put adds a token. A full cache first drops its invalid entries, at most once per minCacheCleanupInterval, and then
 // arbitrary ones. Evicting a valid token costs only another signature check.
 func (c *tokenCache) put(hash tokenHash, id *identity, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.entries) >= c.capacity && now.Sub(c.lastSweepAt) >= minSweepInterval {
-		c.lastSweepAt = now
+	if len(c.entries) >= c.capacity && now.Sub(c.lastCleanupAt) >= minCacheCleanupInterval {
+		c.lastCleanupAt = now
 		maps.DeleteFunc(c.entries, func(_ tokenHash, cached *identity) bool { return !cached.isValid(now) })
 	}
 	for victim := range c.entries {

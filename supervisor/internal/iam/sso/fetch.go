@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxResponseBytes = 1 << 20
-	maxErrorBytes    = 300
+	maxResponseBytes     = 1 << 20
+	maxErrorMessageBytes = 300
 )
 
 // newHTTPClient returns the client for one issuer. transport is nil except in tests. The client follows no
@@ -32,7 +32,7 @@ func newHTTPClient(caFile string, transport http.RoundTripper) (*http.Client, er
 		transport = &http.Transport{
 			Proxy:               http.ProxyFromEnvironment,
 			TLSClientConfig:     &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
-			TLSHandshakeTimeout: fetchTimeout,
+			TLSHandshakeTimeout: keyFetchTimeout,
 			ForceAttemptHTTP2:   true,
 			MaxIdleConns:        2,
 			IdleConnTimeout:     time.Minute,
@@ -134,8 +134,8 @@ func (iss *issuer) download(ctx context.Context, target string) ([]byte, error) 
 // sanitizeError returns a short error in valid UTF-8 for an error that may quote a server's response.
 func sanitizeError(action string, err error) error {
 	text := err.Error()
-	if len(text) > maxErrorBytes {
-		text = text[:maxErrorBytes] + "..."
+	if len(text) > maxErrorMessageBytes {
+		text = text[:maxErrorMessageBytes] + "..."
 	}
 	return fmt.Errorf("%s: %s", action, strings.ToValidUTF8(text, "?"))
 }

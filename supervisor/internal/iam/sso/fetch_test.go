@@ -36,7 +36,7 @@ func TestIssuerCertificateIsVerifiedWithTheCAFile(t *testing.T) {
 	for path, want := range map[string]bulkhead.Code{caFile: codeAccepted, "": codeUnavailable} {
 		cfg := newConfig(server.URL, nil)
 		cfg.Issuers[0].CAFile = path
-		checkToken(t, mustNewAuthenticator(t, cfg), fmt.Sprintf("ca_file %q", path), idp.adminToken(nil), want)
+		checkAdminTokenResult(t, mustNewAuthenticator(t, cfg), fmt.Sprintf("ca_file %q", path), idp.adminToken(nil), want)
 	}
 }
 
@@ -79,8 +79,8 @@ func TestBadIssuerResponseIsReportedAsUnavailableNotAsInvalidToken(t *testing.T)
 		"discovery is not JSON": override("openid-configuration", `<html>`),
 		"key set is not JSON":   override("/keys", `keys`),
 		"empty key set":         override("/keys", `{"keys":[]}`),
-		"shared secret":         override("/keys", `{"keys":[{"kty":"oct","kid":"`+idp.key.id+`","k":"`+secret+`"}]}`),
-		"encryption key":        override("/keys", string(keySetJSON(t, idp.key, "enc"))),
+		"shared secret":         override("/keys", `{"keys":[{"kty":"oct","kid":"`+idp.signingKey.id+`","k":"`+secret+`"}]}`),
+		"encryption key":        override("/keys", string(keySetJSON(t, idp.signingKey, "enc"))),
 		"redirect": func(w http.ResponseWriter, req *http.Request) {
 			http.Redirect(w, req, "https://evil.example"+req.URL.Path, http.StatusFound)
 		},
@@ -101,11 +101,11 @@ func TestShortRSAKeyIsIgnored(t *testing.T) {
 	}
 }
 
-func TestKeySupportsOnlyTheAlgorithmOfItsType(t *testing.T) {
+func TestSigningKeySupportsOnlyAlgorithmsThatMatchItsKeyType(t *testing.T) {
 	keys, err := parseKeySet(keySetJSON(t, newKey(t, "ES256"), ""))
 	requireNoError(t, err)
 	for _, algorithm := range []string{"ES256", "ES384", "RS256", "EdDSA", "HS256", "none"} {
-		if got := keys[0].supports(algorithm); got != (algorithm == "ES256") {
+		if got := keys[0].supportsAlgorithm(algorithm); got != (algorithm == "ES256") {
 			t.Errorf("a P-256 key supports %s: %t", algorithm, got)
 		}
 	}

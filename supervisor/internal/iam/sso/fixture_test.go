@@ -92,8 +92,8 @@ func mustNewAuthenticator(tb testing.TB, cfg Config) *Authenticator {
 	return auth
 }
 
-// checkToken checks the result of presenting a token to the admin API.
-func checkToken(t *testing.T, auth *Authenticator, description, token string, want bulkhead.Code) {
+// checkAdminTokenResult checks the result of presenting a token to the admin API.
+func checkAdminTokenResult(t *testing.T, auth *Authenticator, description, token string, want bulkhead.Code) {
 	t.Helper()
 	if _, err := auth.Identify(t.Context(), token); errorCode(err) != want {
 		t.Errorf("%s: error = %v, want code %q", description, err, want)
@@ -157,9 +157,9 @@ func (k testKey) sign(tb testing.TB, header, claims jsonObject) string {
 // fakeIssuer serves a discovery document and a key set, and signs tokens. It is both an http.Handler and an
 // http.RoundTripper, which needs no network and therefore works with synctest.
 type fakeIssuer struct {
-	tb  testing.TB
-	url string
-	key testKey // signs tokens; used only by the test's goroutine
+	tb         testing.TB
+	url        string
+	signingKey testKey // signs tokens; used only by the test's goroutine
 
 	mu               sync.Mutex
 	publishedKeys    []testKey
@@ -171,7 +171,7 @@ type fakeIssuer struct {
 func newFakeIssuer(tb testing.TB) *fakeIssuer {
 	tb.Helper()
 	idp := &fakeIssuer{tb: tb, url: issuerURL}
-	idp.rotate(newKey(tb, "ES256"))
+	idp.rotateSigningKey(newKey(tb, "ES256"))
 	return idp
 }
 
@@ -181,16 +181,16 @@ func (idp *fakeIssuer) newAuthenticator() *Authenticator {
 	return mustNewAuthenticator(idp.tb, newConfig(idp.url, idp))
 }
 
-// rotate makes key the signing key and withdraws all others.
-func (idp *fakeIssuer) rotate(key testKey) {
+// rotateSigningKey makes key the signing key and withdraws all others.
+func (idp *fakeIssuer) rotateSigningKey(key testKey) {
 	idp.mu.Lock()
 	defer idp.mu.Unlock()
-	idp.key = key
+	idp.signingKey = key
 	idp.publishedKeys = []testKey{key}
 }
 
-// publish adds a key to the key set without signing with it.
-func (idp *fakeIssuer) publish(key testKey) {
+// publishKey adds a key to the key set without signing with it.
+func (idp *fakeIssuer) publishKey(key testKey) {
 	idp.mu.Lock()
 	defer idp.mu.Unlock()
 	idp.publishedKeys = append(idp.publishedKeys, key)
@@ -224,11 +224,11 @@ func (idp *fakeIssuer) claims(audience string, overrides jsonObject) jsonObject 
 }
 
 func (idp *fakeIssuer) adminToken(overrides jsonObject) string {
-	return idp.key.sign(idp.tb, nil, idp.claims(adminAudience, overrides))
+	return idp.signingKey.sign(idp.tb, nil, idp.claims(adminAudience, overrides))
 }
 
 func (idp *fakeIssuer) dataPlaneToken(overrides jsonObject) string {
-	return idp.key.sign(idp.tb, nil, idp.claims(dataPlaneAudience, overrides))
+	return idp.signingKey.sign(idp.tb, nil, idp.claims(dataPlaneAudience, overrides))
 }
 
 func (idp *fakeIssuer) RoundTrip(req *http.Request) (*http.Response, error) {

@@ -25,13 +25,13 @@ type issuer struct {
 	client *http.Client
 	log    *zap.Logger
 
-	// keyGeneration increases when a key is withdrawn or replaced, which invalidates all cached tokens.
-	keyGeneration atomic.Uint64
+	// keySetVersion increases when a key is withdrawn or replaced, which invalidates all cached tokens.
+	keySetVersion atomic.Uint64
 
-	mu            sync.Mutex
-	keys          []signingKey
-	keysFetchedAt time.Time // zero until a fetch has succeeded
-	keysFetchSeq  uint64    // sequence number of the fetch from which the field keys was filled
+	mu                     sync.Mutex
+	keys                   []signingKey
+	keysFetchedAt          time.Time // zero until a fetch has succeeded
+	currentKeysFetchNumber uint64    // sequence number of the fetch from which the field keys was filled
 	// Number of key set downloads started, and thus the latest one's sequence number.
 	fetchesStarted uint64
 	activeFetch    *keyFetch            // nil if no fetch is in progress
@@ -89,7 +89,7 @@ func (iss *issuer) checkHeaderAndClaims(header tokenHeader, claims *tokenClaims,
 		return errors.New("the algorithm is not allowed")
 	case len(header.Critical) > 0 || len(header.KeyID) > maxKeyIDBytes:
 		return errors.New("the header has critical extensions or an overlong key ID")
-	case !isUserTokenType(header.Type):
+	case !isIDOrAccessTokenType(header.Type):
 		return errors.New("the token is neither an ID token nor an access token")
 	case claims.raw["events"] != nil:
 		// Security event tokens (RFC 8417), such as logout tokens, are signed with the same keys.
@@ -104,8 +104,8 @@ func (iss *issuer) checkHeaderAndClaims(header tokenHeader, claims *tokenClaims,
 	return nil
 }
 
-// isUserTokenType reports whether a typ header is absent or denotes an ID token or an access token.
-func isUserTokenType(typ string) bool {
+// isIDOrAccessTokenType reports whether a typ header is absent or denotes an ID token or an access token.
+func isIDOrAccessTokenType(typ string) bool {
 	typ = strings.TrimPrefix(strings.ToLower(typ), "application/")
 	return typ == "" || typ == "jwt" || typ == "at+jwt" || typ == "id+jwt"
 }
@@ -113,12 +113,12 @@ func isUserTokenType(typ string) bool {
 // verifySignature checks a token's signature and returns the value of iss.keyGeneration for the keys that it used,
 // by which the cache later detects withdrawn keys. If no key verifies the token, it fetches the keys again. It does
 // so even for a known key ID, because some issuers replace a key without changing its ID.
-func (iss *issuer) verifySignature(ctx context.Context, token string, header tokenHeader) (keyGeneration uint64, err error) {
-	fetchesBeforeToken := iss.countFetches()
+func (iss *issuer) verifySignature(ctx context.Context, token string, header tokenHeader) (keySetVersion uint64, err error) {
+	fetchesBeforeToken := iss.startedKeyFetchCount()
 	for {
 		candidates := iss.candidateKeys(header)
 		if iss.isSignedByAny(ctx, token, candidates.keys) {
-			return candidates.generation, nil
+			return candidates.keySetVersion, nil
 		}
 
 		// Only a fetch that started after the token arrived is certain to include the token's key.
@@ -130,7 +130,7 @@ func (iss *issuer) verifySignature(ctx context.Context, token string, header tok
 			return 0, errInvalidToken.WithCause(errors.New("a recent fetch found no valid key with this ID"))
 		}
 
-		err := iss.refreshOnDemand(ctx)
+		err := iss.refreshKeysOnDemand(ctx)
 		if err == nil {
 			continue
 		}

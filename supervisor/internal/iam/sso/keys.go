@@ -81,8 +81,8 @@ func isAcceptableKey(public any) bool {
 	}
 }
 
-// supports reports whether the key may verify a signature with the given JWS algorithm.
-func (k *signingKey) supports(algorithm string) bool {
+// supportsAlgorithm reports whether the key may verify a signature with the given JWS algorithm.
+func (k *signingKey) supportsAlgorithm(algorithm string) bool {
 	if k.algorithm != "" && k.algorithm != algorithm {
 		return false
 	}

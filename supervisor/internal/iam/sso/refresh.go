@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	fetchTimeout = 5 * time.Second
+	keyFetchTimeout = 5 * time.Second
 
 	// Keys are fetched in the background every keyRefreshInterval. After a failure, the delay starts at
 	// minRetryDelay and doubles up to maxRetryDelay.
@@ -49,25 +49,25 @@ func (f *keyFetch) wait(ctx context.Context) error {
 
 // keyCandidates are the keys that could have signed a token.
 type keyCandidates struct {
-	keys       []crypto.PublicKey
-	fetchSeq   uint64 // sequence number of the fetch that returned the keys
-	generation uint64
+	keys          []crypto.PublicKey
+	fetchSeq      uint64 // sequence number of the fetch that returned the keys
+	keySetVersion uint64
 }
 
 func (iss *issuer) candidateKeys(header tokenHeader) keyCandidates {
 	iss.mu.Lock()
 	defer iss.mu.Unlock()
-	candidates := keyCandidates{fetchSeq: iss.keysFetchSeq, generation: iss.keyGeneration.Load()}
+	candidates := keyCandidates{fetchSeq: iss.currentKeysFetchNumber, keySetVersion: iss.keySetVersion.Load()}
 	for _, key := range iss.keys {
 		matchesID := header.KeyID == "" || key.id == header.KeyID
-		if matchesID && key.supports(header.Algorithm) {
+		if matchesID && key.supportsAlgorithm(header.Algorithm) {
 			candidates.keys = append(candidates.keys, key.publicKey)
 		}
 	}
 	return candidates
 }
 
-func (iss *issuer) countFetches() uint64 {
+func (iss *issuer) startedKeyFetchCount() uint64 {
 	iss.mu.Lock()
 	defer iss.mu.Unlock()
 	return iss.fetchesStarted
@@ -95,9 +95,9 @@ func (iss *issuer) isRecentlyUnknownKeyID(id string) bool {
 	return ok && time.Since(checkedAt) < unknownKeyIDTTL
 }
 
-// refreshOnDemand waits for the fetch in progress, or performs one if the rate limit allows. A fetch that it
+// refreshKeysOnDemand waits for the fetch in progress, or performs one if the rate limit allows. A fetch that it
 // has started continues after ctx is canceled, because other requests may be waiting for it.
-func (iss *issuer) refreshOnDemand(ctx context.Context) error {
+func (iss *issuer) refreshKeysOnDemand(ctx context.Context) error {
 	iss.mu.Lock()
 	if fetch := iss.activeFetch; fetch != nil {
 		iss.mu.Unlock()
@@ -113,8 +113,8 @@ func (iss *issuer) refreshOnDemand(ctx context.Context) error {
 	return iss.runFetch(context.WithoutCancel(ctx), fetch)
 }
 
-// refreshInBackground waits for the fetch in progress, or performs one regardless of the rate limit.
-func (iss *issuer) refreshInBackground(ctx context.Context) error {
+// refreshKeysInBackground waits for the fetch in progress, or performs one regardless of the rate limit.
+func (iss *issuer) refreshKeysInBackground(ctx context.Context) error {
 	iss.mu.Lock()
 	if fetch := iss.activeFetch; fetch != nil {
 		iss.mu.Unlock()
@@ -134,7 +134,7 @@ func (iss *issuer) startFetchLocked() *keyFetch {
 
 // runFetch performs a started fetch. It wakes the waiting goroutines even if it panics.
 func (iss *issuer) runFetch(ctx context.Context, fetch *keyFetch) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, keyFetchTimeout)
 	defer cancel()
 
 	var keys []signingKey
@@ -149,10 +149,10 @@ func (iss *issuer) finishFetch(fetch *keyFetch, keys []signingKey) {
 	defer iss.mu.Unlock()
 	if fetch.err == nil {
 		if anyKeyWithdrawn(iss.keys, keys) {
-			iss.keyGeneration.Add(1)
+			iss.keySetVersion.Add(1)
 		}
 		iss.keys = keys
-		iss.keysFetchSeq = fetch.seq
+		iss.currentKeysFetchNumber = fetch.seq
 		iss.keysFetchedAt = time.Now()
 		clear(iss.unknownKeyIDs)
 	}
@@ -161,11 +161,11 @@ func (iss *issuer) finishFetch(fetch *keyFetch, keys []signingKey) {
 	close(fetch.done)
 }
 
-// runRefresher fetches the keys periodically until ctx is canceled. It logs the start and end of an outage.
-func (iss *issuer) runRefresher(ctx context.Context) {
+// refreshKeysPeriodically fetches the keys periodically until ctx is canceled. It logs the start and end of an outage.
+func (iss *issuer) refreshKeysPeriodically(ctx context.Context) {
 	var retryDelay time.Duration // zero while the issuer responds
 	for {
-		err := iss.refreshInBackground(ctx)
+		err := iss.refreshKeysInBackground(ctx)
 		if ctx.Err() != nil {
 			return
 		}

@@ -26,8 +26,8 @@ func startAuthenticator(t *testing.T, idp *fakeIssuer) *Authenticator {
 	return auth
 }
 
-// checkFetches checks that the key set was requested at most limit times since the last call of idp.takeFetchCount.
-func checkFetches(t *testing.T, idp *fakeIssuer, cause string, limit int) {
+// checkKeySetFetchesAtMost checks that the key set was requested at most limit times since the last call of idp.takeFetchCount.
+func checkKeySetFetchesAtMost(t *testing.T, idp *fakeIssuer, cause string, limit int) {
 	t.Helper()
 	if n := idp.takeFetchCount(); n > limit {
 		t.Errorf("%s caused %d fetches, want at most %d", cause, n, limit)
@@ -51,45 +51,45 @@ func TestFirstTokenSignedWithARotatedIssuerKeyIsAccepted(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		oldToken := idp.adminToken(nil)
-		checkToken(t, auth, "old key", oldToken, codeAccepted)
+		checkAdminTokenResult(t, auth, "old key", oldToken, codeAccepted)
 
-		idp.rotate(newKey(t, "EdDSA"))
-		checkToken(t, auth, "new key", idp.adminToken(nil), codeAccepted)
-		checkToken(t, auth, "cached token of the withdrawn key", oldToken, codeInvalid)
+		idp.rotateSigningKey(newKey(t, "EdDSA"))
+		checkAdminTokenResult(t, auth, "new key", idp.adminToken(nil), codeAccepted)
+		checkAdminTokenResult(t, auth, "cached token of the withdrawn key", oldToken, codeInvalid)
 	})
 }
 
-func TestKeyCanBeReplacedUnderTheSameID(t *testing.T) {
+func TestIssuerCanReplaceItsSigningKeyWithoutChangingTheKeyID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		oldToken := idp.adminToken(nil)
-		checkToken(t, auth, "old key", oldToken, codeAccepted)
+		checkAdminTokenResult(t, auth, "old key", oldToken, codeAccepted)
 
-		idp.rotate(newKey(t, "ES256").withID(idp.key.id))
-		checkToken(t, auth, "new key", idp.adminToken(nil), codeAccepted)
-		checkToken(t, auth, "cached token of the replaced key", oldToken, codeInvalid)
+		idp.rotateSigningKey(newKey(t, "ES256").withID(idp.signingKey.id))
+		checkAdminTokenResult(t, auth, "new key", idp.adminToken(nil), codeAccepted)
+		checkAdminTokenResult(t, auth, "cached token of the replaced key", oldToken, codeInvalid)
 
 		idp.takeFetchCount()
 		for i := range 100 {
-			checkToken(t, auth, "forged token", flipSignatureBit(t, idp.adminToken(jsonObject{"jti": i})), codeInvalid)
+			checkAdminTokenResult(t, auth, "forged token", flipSignatureBit(t, idp.adminToken(jsonObject{"jti": i})), codeInvalid)
 		}
-		checkFetches(t, idp, "forged tokens with a known key ID", 1)
+		checkKeySetFetchesAtMost(t, idp, "forged tokens with a known key ID", 1)
 	})
 }
 
-func TestBackgroundRefreshNoticesAWithdrawnKey(t *testing.T) {
+func TestBackgroundRefreshNoticesThatTheIssuerRemovedASigningKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		token := idp.adminToken(nil)
-		idp.publish(newKey(t, "ES256"))
+		idp.publishKey(newKey(t, "ES256"))
 		time.Sleep(2 * keyRefreshInterval)
-		checkToken(t, auth, "after another key was added", token, codeAccepted)
+		checkAdminTokenResult(t, auth, "after another key was added", token, codeAccepted)
 
-		idp.rotate(newKey(t, "ES256"))
+		idp.rotateSigningKey(newKey(t, "ES256"))
 		time.Sleep(keyRefreshInterval + time.Second)
-		checkToken(t, auth, "after the key was withdrawn", token, codeInvalid)
+		checkAdminTokenResult(t, auth, "after the key was withdrawn", token, codeInvalid)
 	})
 }
 
@@ -107,11 +107,11 @@ func TestIssuerThatIsDownAtStartCauses503UntilItRecovers(t *testing.T) {
 				t.Fatalf("error on the data plane = %v, want code %s", err, codeUnavailable)
 			}
 		}
-		checkToken(t, auth, "unsigned token", unsignedToken(t, "none", idp.claims(adminAudience, nil)), codeInvalid)
+		checkAdminTokenResult(t, auth, "unsigned token", unsignedToken(t, "none", idp.claims(adminAudience, nil)), codeInvalid)
 
 		idp.setDown(false)
 		time.Sleep(maxRetryDelay)
-		checkToken(t, auth, "after the recovery", idp.adminToken(nil), codeAccepted)
+		checkAdminTokenResult(t, auth, "after the recovery", idp.adminToken(nil), codeAccepted)
 	})
 }
 
@@ -120,21 +120,21 @@ func TestKnownKeysKeepWorkingWhileTheIssuerIsDown(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		cached := idp.adminToken(nil)
-		checkToken(t, auth, "before the outage", cached, codeAccepted)
+		checkAdminTokenResult(t, auth, "before the outage", cached, codeAccepted)
 
 		idp.setDown(true)
 		time.Sleep(3 * keyRefreshInterval)
-		checkToken(t, auth, "cached token", cached, codeAccepted)
-		checkToken(t, auth, "new token of a known key", idp.adminToken(nil), codeAccepted)
-		checkToken(t, auth, "unknown key", newKey(t, "ES256").sign(t, nil, idp.claims(adminAudience, nil)), codeUnavailable)
-		checkToken(t, auth, "wrong signature of a known key", flipSignatureBit(t, idp.adminToken(nil)), codeInvalid)
+		checkAdminTokenResult(t, auth, "cached token", cached, codeAccepted)
+		checkAdminTokenResult(t, auth, "new token of a known key", idp.adminToken(nil), codeAccepted)
+		checkAdminTokenResult(t, auth, "unknown key", newKey(t, "ES256").sign(t, nil, idp.claims(adminAudience, nil)), codeUnavailable)
+		checkAdminTokenResult(t, auth, "wrong signature of a known key", flipSignatureBit(t, idp.adminToken(nil)), codeInvalid)
 
 		time.Sleep(time.Hour)
-		checkToken(t, auth, "expired token", cached, codeInvalid)
+		checkAdminTokenResult(t, auth, "expired token", cached, codeInvalid)
 	})
 }
 
-func TestUnknownKeysCauseOnlyALimitedRateOfFetches(t *testing.T) {
+func TestKeySetFetchesCausedByTokensWithUnknownKeysAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
@@ -151,35 +151,35 @@ func TestUnknownKeysCauseOnlyALimitedRateOfFetches(t *testing.T) {
 				t.Fatalf("repeated unknown key: code %q", got)
 			}
 		}
-		checkFetches(t, idp, "one repeated unknown key", 1)
+		checkKeySetFetchesAtMost(t, idp, "one repeated unknown key", 1)
 
 		results := map[bulkhead.Code]int{}
 		for i := range 100 {
 			results[sendForged(i)]++
-			checkToken(t, auth, "known key during the flood", idp.adminToken(jsonObject{"jti": i}), codeAccepted)
+			checkAdminTokenResult(t, auth, "known key during the flood", idp.adminToken(jsonObject{"jti": i}), codeAccepted)
 		}
-		checkFetches(t, idp, "100 unknown keys", onDemandFetchBurst)
+		checkKeySetFetchesAtMost(t, idp, "100 unknown keys", onDemandFetchBurst)
 		if results[codeInvalid] == 0 || results[codeInvalid]+results[codeUnavailable] != 100 {
 			t.Errorf("results of the forged tokens = %v", results)
 		}
 
 		// A token signed with a genuine new key must not be reported as invalid merely because the rate limit on
 		// key fetches is exhausted.
-		idp.rotate(newKey(t, "ES256"))
-		checkToken(t, auth, "new key while fetches are limited", idp.adminToken(nil), codeUnavailable)
+		idp.rotateSigningKey(newKey(t, "ES256"))
+		checkAdminTokenResult(t, auth, "new key while fetches are limited", idp.adminToken(nil), codeUnavailable)
 		time.Sleep(onDemandFetchInterval)
-		checkToken(t, auth, "new key after the interval", idp.adminToken(nil), codeAccepted)
+		checkAdminTokenResult(t, auth, "new key after the interval", idp.adminToken(nil), codeAccepted)
 
 		idp.takeFetchCount()
 		for i := range 600 {
 			sendForged(1000 + i)
 			time.Sleep(100 * time.Millisecond)
 		}
-		checkFetches(t, idp, "a minute of unknown keys", 7)
+		checkKeySetFetchesAtMost(t, idp, "a minute of unknown keys", 7)
 	})
 }
 
-func TestConcurrentRequestsShareOneFetchEvenIfSomeAreCanceled(t *testing.T) {
+func TestConcurrentRequestsShareOneKeySetFetchEvenIfSomeAreCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		release := make(chan struct{})
@@ -208,18 +208,18 @@ func TestConcurrentRequestsShareOneFetchEvenIfSomeAreCanceled(t *testing.T) {
 		synctest.Wait()
 		close(release)
 		wg.Wait()
-		checkFetches(t, idp, "50 concurrent requests", 1)
+		checkKeySetFetchesAtMost(t, idp, "50 concurrent requests", 1)
 	})
 }
 
-func TestFetchFromAHangingIssuerTimesOut(t *testing.T) {
+func TestKeySetFetchFromAHangingIssuerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := mustNewAuthenticator(t, newConfig(issuerURL, blockedTransport(idp, nil)))
 		start := time.Now()
-		checkToken(t, auth, "hanging issuer", idp.adminToken(nil), codeUnavailable)
-		if elapsed := time.Since(start); elapsed != fetchTimeout {
-			t.Errorf("the request took %s, want %s", elapsed, fetchTimeout)
+		checkAdminTokenResult(t, auth, "hanging issuer", idp.adminToken(nil), codeUnavailable)
+		if elapsed := time.Since(start); elapsed != keyFetchTimeout {
+			t.Errorf("the request took %s, want %s", elapsed, keyFetchTimeout)
 		}
 	})
 }
@@ -229,15 +229,15 @@ func TestCachedTokenExpiresOnTime(t *testing.T) {
 		idp := newFakeIssuer(t)
 		auth := startAuthenticator(t, idp)
 		token := idp.adminToken(jsonObject{"exp": time.Now().Unix()})
-		checkToken(t, auth, "at exp", token, codeAccepted)
+		checkAdminTokenResult(t, auth, "at exp", token, codeAccepted)
 		time.Sleep(maxClockSkew - time.Second)
-		checkToken(t, auth, "just within the clock skew", token, codeAccepted)
+		checkAdminTokenResult(t, auth, "just within the clock skew", token, codeAccepted)
 		time.Sleep(time.Second)
-		checkToken(t, auth, "after the clock skew", token, codeInvalid)
+		checkAdminTokenResult(t, auth, "after the clock skew", token, codeInvalid)
 	})
 }
 
-func TestIssuersAreIndependent(t *testing.T) {
+func TestTokenIssuersHaveSeparateKeysUserIDsAndOutages(t *testing.T) {
 	a, b := newFakeIssuer(t), newFakeIssuer(t)
 	a.url = "https://a.example"
 	b.url = "https://b.example"
@@ -257,9 +257,9 @@ func TestIssuersAreIndependent(t *testing.T) {
 		t.Errorf("the same subject has the ID %s at both issuers", userOfA.ID)
 	}
 
-	checkToken(t, auth, "claims of a with the key of b", b.key.sign(t, nil, a.claims(adminAudience, nil)), codeInvalid)
+	checkAdminTokenResult(t, auth, "claims of a with the key of b", b.signingKey.sign(t, nil, a.claims(adminAudience, nil)), codeInvalid)
 	a.setDown(true)
-	checkToken(t, auth, "token of b while a is down", b.adminToken(nil), codeAccepted)
+	checkAdminTokenResult(t, auth, "token of b while a is down", b.adminToken(nil), codeAccepted)
 }
 
 func TestAgeOfIssuerKeysIsExportedAsAMetric(t *testing.T) {
@@ -281,7 +281,7 @@ func TestAgeOfIssuerKeysIsExportedAsAMetric(t *testing.T) {
 		}
 
 		checkAge(-1)
-		checkToken(t, auth, "first token", idp.adminToken(nil), codeAccepted)
+		checkAdminTokenResult(t, auth, "first token", idp.adminToken(nil), codeAccepted)
 		time.Sleep(time.Minute)
 		checkAge(60)
 	})

@@ -16,24 +16,24 @@ import (
 // can be cached.
 type identity struct {
 	issuer        *issuer
-	keyGeneration uint64 // value of issuer.keyGeneration when the token was verified
+	keySetVersion uint64 // value of issuer.keySetVersion when the token was verified
 	audience      []string
 	expiresAt     time.Time
 
-	userID         bulkhead.KeyID
-	subject        string
-	email          string // empty unless verified
-	groups         []string
-	groupsOmitted  bool
-	claimedTenants []bulkhead.TenantID // values of the tenant claim
-	matchedRules   []configs.RoleRule  // in the order of the configuration
+	userID           bulkhead.KeyID
+	subject          string
+	email            string // empty unless verified
+	groups           []string
+	groupsOmitted    bool
+	claimedTenants   []bulkhead.TenantID // values of the tenant claim
+	matchedRoleRules []configs.RoleRule  // in the order of the configuration
 }
 
-func newIdentity(iss *issuer, claims *tokenClaims, keyGeneration uint64) *identity {
+func newIdentity(iss *issuer, claims *tokenClaims, keySetVersion uint64) *identity {
 	names := iss.cfg.Claims
 	id := &identity{
 		issuer:         iss,
-		keyGeneration:  keyGeneration,
+		keySetVersion:  keySetVersion,
 		audience:       claims.audience,
 		expiresAt:      claims.expiresAt,
 		userID:         control.UserID(sha256.Sum256([]byte(claims.issuer + "\x00" + claims.subject))),
@@ -49,7 +49,7 @@ func newIdentity(iss *issuer, claims *tokenClaims, keyGeneration uint64) *identi
 			matches = slices.Contains(claims.listClaim(rule.Claim), rule.Value)
 		}
 		if matches {
-			id.matchedRules = append(id.matchedRules, rule)
+			id.matchedRoleRules = append(id.matchedRoleRules, rule)
 		}
 	}
 	return id
@@ -70,7 +70,7 @@ func claimedTenants(claims *tokenClaims, claimName string) []bulkhead.TenantID {
 
 // isValid reports whether the token has not expired and its issuer has withdrawn no key since it was verified.
 func (id *identity) isValid(now time.Time) bool {
-	return now.Before(id.expiresAt) && id.keyGeneration == id.issuer.keyGeneration.Load()
+	return now.Before(id.expiresAt) && id.keySetVersion == id.issuer.keySetVersion.Load()
 }
 
 // userNameForUsageRecords returns a nonempty, printable name that identifies the user in the usage records of requests.
@@ -107,7 +107,7 @@ func (a *Authenticator) principal(id *identity) access.Principal {
 		Tenants:       map[bulkhead.TenantID]access.Role{},
 		GroupsOmitted: id.groupsOmitted,
 	}
-	for _, rule := range id.matchedRules {
+	for _, rule := range id.matchedRoleRules {
 		role := access.Role(rule.Role)
 		isPlatformRule := rule.Tenant == "" && !rule.TenantClaim
 		if isPlatformRule && role.IsPlatformRole() && !slices.Contains(principal.Platform, role) {
@@ -132,7 +132,7 @@ func (a *Authenticator) tenantRole(id *identity, tenant bulkhead.TenantID) acces
 	if strings.EqualFold(owner, id.email) {
 		return access.Owner
 	}
-	for _, rule := range id.matchedRules {
+	for _, rule := range id.matchedRoleRules {
 		role := access.Role(rule.Role)
 		if role.IsTenantRole() && slices.Contains(id.tenantsSelectedByRule(rule.Tenant, rule.TenantClaim), tenant) {
 			return role

@@ -17,7 +17,7 @@ type tenantRoles = map[bulkhead.TenantID]access.Role
 
 // The expectations in this file follow from the rules in issuerConfig.
 
-func TestClaimsDeterminePlatformRoles(t *testing.T) {
+func TestTokenClaimsDeterminePlatformWideRoles(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
 	tests := []struct {
@@ -142,7 +142,7 @@ func TestRolesOfCachedTokenUpdateWhenTenantsAreCreatedOrDeleted(t *testing.T) {
 	}
 }
 
-func TestTokenWhoseIssuerOmittedTheGroupsClaimIsFlagged(t *testing.T) {
+func TestTokenWhoseIssuerOmittedTheGroupsIsReportedAsHavingIncompleteGroups(t *testing.T) {
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()
 	distributed := func(claim string) jsonObject {
@@ -169,7 +169,7 @@ func TestTokenWhoseIssuerOmittedTheGroupsClaimIsFlagged(t *testing.T) {
 	}
 }
 
-func TestOnlyVerifiedAndPrintableEmailAddressesAreUsed(t *testing.T) {
+func TestEmailAddressInTokenIdentifiesUserOnlyIfVerifiedAndPrintable(t *testing.T) {
 	const ann = "ann@bank.example"
 	idp := newFakeIssuer(t)
 	auth := idp.newAuthenticator()

@@ -21,9 +21,9 @@ import (
 const Prefix = "bh_"
 
 const (
-	secretLen        = 32 // number of random bytes in an API key
-	encodedSecretLen = 43 // base-62 digits of the random bytes; 62^43 > 2^256
-	checksumLen      = 6  // base-62 digits of the checksum; 62^6 > 2^32
+	randomSecretBytes = 32 // number of random bytes in an API key
+	encodedSecretLen  = 43 // base-62 digits of the random bytes; 62^43 > 2^256
+	checksumLen       = 6  // base-62 digits of the checksum; 62^6 > 2^32
 
 	// Len is the length of a key in bytes.
 	Len = len(Prefix) + encodedSecretLen + checksumLen
@@ -37,7 +37,7 @@ var ErrMalformed = errors.New("not an API key of this gateway")
 // NewKey returns a new random key and its hash, as HashKey returns it. The key must be
 // shown once and never stored.
 func NewKey() (secret string, hash [32]byte) {
-	var random [secretLen]byte
+	var random [randomSecretBytes]byte
 	rand.Read(random[:]) // never returns an error
 	b := make([]byte, Len)
 	copy(b, Prefix)

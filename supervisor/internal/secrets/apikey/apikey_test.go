@@ -70,7 +70,7 @@ func TestParseKeyRejectsMalformedKeys(t *testing.T) {
 	}
 }
 
-func TestDisplayHidesTheSecret(t *testing.T) {
+func TestAbbreviatedAPIKeyForDisplayHidesTheSecret(t *testing.T) {
 	secret, _ := NewKey()
 	d := Display(secret)
 	if strings.Contains(d, secret[3 : Len-checksumLen][:4]) || len(d) != len(Prefix)+3+4 {
@@ -81,7 +81,7 @@ func TestDisplayHidesTheSecret(t *testing.T) {
 	}
 }
 
-func TestParseAndHashDoNotAllocate(t *testing.T) {
+func TestParsingAndHashingAPIKeyDoNotAllocate(t *testing.T) {
 	secret, _ := NewKey()
 	key := []byte(secret)
 	var hash [32]byte

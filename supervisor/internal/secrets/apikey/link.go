@@ -17,10 +17,10 @@ import (
 const LinkPrefix = "bhl_"
 
 const (
-	linkIDLen = 20 // number of lowercase hex digits of the API key's ID in a link token
+	oneTimeLinkIDLen = 20 // number of lowercase hex digits of the API key's ID in a link token
 
 	// LinkLen is the length of a link token in bytes.
-	LinkLen = len(LinkPrefix) + linkIDLen + encodedSecretLen + checksumLen
+	LinkLen = len(LinkPrefix) + oneTimeLinkIDLen + encodedSecretLen + checksumLen
 
 	keyIDPrefix    = "key_"
 	linkKDFContext = "bulkhead/wrapped-key/1" // HKDF context for the link's encryption key
@@ -38,7 +38,7 @@ var ErrLink = errors.New("not a link token of this gateway")
 // the result of Seal, which are useless without the token.
 type Link struct {
 	id     string
-	secret [secretLen]byte
+	secret [randomSecretBytes]byte
 }
 
 // NewLink returns a new link for an API key. keyID must be "key_" and 20 lowercase hex digits.
@@ -54,12 +54,12 @@ func NewLink(keyID string) (Link, error) {
 
 // ParseLink parses a token. It does not check whether the link still works.
 func ParseLink(token string) (Link, error) {
-	idStart, secretStart := len(LinkPrefix), len(LinkPrefix)+linkIDLen
+	idStart, secretStart := len(LinkPrefix), len(LinkPrefix)+oneTimeLinkIDLen
 	if len(token) != LinkLen || token[:idStart] != LinkPrefix || !isValidLinkID(token[idStart:secretStart]) {
 		return Link{}, ErrLink
 	}
 	secret, ok := decodeBase62(token[secretStart : LinkLen-checksumLen])
-	if !ok || secret.BitLen() > 8*secretLen {
+	if !ok || secret.BitLen() > 8*randomSecretBytes {
 		return Link{}, ErrLink
 	}
 	l := Link{id: token[idStart:secretStart]}
@@ -74,7 +74,7 @@ func ParseLink(token string) (Link, error) {
 func (l Link) Token() string {
 	b := make([]byte, LinkLen)
 	copy(b, LinkPrefix+l.id)
-	encodeBase62(b[len(LinkPrefix)+linkIDLen:LinkLen-checksumLen], new(big.Int).SetBytes(l.secret[:]))
+	encodeBase62(b[len(LinkPrefix)+oneTimeLinkIDLen:LinkLen-checksumLen], new(big.Int).SetBytes(l.secret[:]))
 	encodeBase62(b[LinkLen-checksumLen:], new(big.Int).SetUint64(uint64(crc32.ChecksumIEEE(b[:LinkLen-checksumLen]))))
 	return string(b)
 }
@@ -135,7 +135,7 @@ func (l Link) cipher() (cipher.AEAD, error) {
 }
 
 func isValidLinkID(s string) bool {
-	return len(s) == linkIDLen && strings.Trim(s, "0123456789abcdef") == ""
+	return len(s) == oneTimeLinkIDLen && strings.Trim(s, "0123456789abcdef") == ""
 }
 
 // decodeBase62 parses a base-62 number. It returns false if s contains an invalid digit.

@@ -19,7 +19,7 @@ func newLink(t testing.TB) Link {
 	return l
 }
 
-func TestLinkTokenDecryptsSealedKey(t *testing.T) {
+func TestOneTimeLinkTokenDecryptsTheAPIKeyEncryptedForIt(t *testing.T) {
 	for range 50 {
 		l := newLink(t)
 		key, _ := NewKey()
@@ -40,7 +40,7 @@ func TestLinkTokenDecryptsSealedKey(t *testing.T) {
 	}
 }
 
-func TestStoredLinkDataDoesNotRevealKey(t *testing.T) {
+func TestDataStoredForOneTimeLinkDoesNotRevealAPIKey(t *testing.T) {
 	l, other := newLink(t), newLink(t)
 	key, _ := NewKey()
 	sealed, err := l.Seal(key)
@@ -48,7 +48,7 @@ func TestStoredLinkDataDoesNotRevealKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	stored := string(sealed) + string(l.Hash()) + l.ID() + l.String() + fmt.Sprintf("%v %+v %#v %s", l, l, l, l)
-	secret := l.Token()[len(LinkPrefix)+linkIDLen : LinkLen-checksumLen]
+	secret := l.Token()[len(LinkPrefix)+oneTimeLinkIDLen : LinkLen-checksumLen]
 	for _, part := range []string{key, key[3:20], secret, string(l.secret[:])} {
 		if strings.Contains(stored, part) {
 			t.Errorf("the stored or printed form of a link contains %q", part)
@@ -71,13 +71,13 @@ func TestStoredLinkDataDoesNotRevealKey(t *testing.T) {
 	}
 }
 
-func TestMalformedLinkTokensAndKeyIDsAreRejected(t *testing.T) {
+func TestMalformedOneTimeLinkTokensAndAPIKeyIDsAreRejected(t *testing.T) {
 	token := newLink(t).Token()
 	key, _ := NewKey()
 	for name, s := range map[string]string{
 		"empty": "", "a key": key, "short": token[1:], "long": token + "0",
-		"other prefix": "bhx_" + token[4:], "id in capitals": token[:4] + strings.Repeat("A", linkIDLen) + token[4+linkIDLen:],
-		"too large": token[:4+linkIDLen] + strings.Repeat("z", encodedSecretLen) + token[LinkLen-checksumLen:],
+		"other prefix": "bhx_" + token[4:], "id in capitals": token[:4] + strings.Repeat("A", oneTimeLinkIDLen) + token[4+oneTimeLinkIDLen:],
+		"too large": token[:4+oneTimeLinkIDLen] + strings.Repeat("z", encodedSecretLen) + token[LinkLen-checksumLen:],
 		"no digit":  token[:30] + "-" + token[31:],
 	} {
 		if _, err := ParseLink(s); !errors.Is(err, ErrLink) {

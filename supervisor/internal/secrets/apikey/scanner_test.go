@@ -10,9 +10,9 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// loadScannerRules returns the regular expressions in the secret-scanner configurations, by scanner
+// loadSecretScannerRules returns the regular expressions in the secret-scanner configurations, by scanner
 // name and by the rule's first keyword.
-func loadScannerRules(t *testing.T) map[string]map[string]*regexp.Regexp {
+func loadSecretScannerRules(t *testing.T) map[string]map[string]*regexp.Regexp {
 	t.Helper()
 	const folder = "../../../../configs/secret-scanning/"
 	toml, err := os.ReadFile(folder + "gitleaks.toml")
@@ -47,7 +47,7 @@ func loadScannerRules(t *testing.T) map[string]map[string]*regexp.Regexp {
 
 func TestSecretScannerRulesFindEveryKindOfToken(t *testing.T) {
 	contexts := []string{"%s", "export KEY=%s\n", `{"key":"%s"}`, "Authorization: Bearer %s\r\n", "https://h/admin/v1/unwrap#%s", "key: '%s' # prod", "x(%s)"}
-	for name, rules := range loadScannerRules(t) {
+	for name, rules := range loadSecretScannerRules(t) {
 		if len(rules) != 3 {
 			t.Fatalf("%s: rules %v", name, rules)
 		}
@@ -67,7 +67,7 @@ func TestSecretScannerRulesFindEveryKindOfToken(t *testing.T) {
 
 // A random string can match a scanner's regular expression, but it fails the checksum.
 func TestChecksumRejectsStringsThatOnlyLookLikeKeys(t *testing.T) {
-	find := loadScannerRules(t)["gitleaks"]
+	find := loadSecretScannerRules(t)["gitleaks"]
 	text := func(n int) string {
 		b := make([]byte, n)
 		rand.Read(b)
@@ -77,7 +77,7 @@ func TestChecksumRejectsStringsThatOnlyLookLikeKeys(t *testing.T) {
 		return string(b)
 	}
 	for range 500 {
-		key, link := Prefix+text(encodedSecretLen+checksumLen), LinkPrefix+strings.Repeat("0a", linkIDLen/2)+text(encodedSecretLen+checksumLen)
+		key, link := Prefix+text(encodedSecretLen+checksumLen), LinkPrefix+strings.Repeat("0a", oneTimeLinkIDLen/2)+text(encodedSecretLen+checksumLen)
 		if !find["bh_"].MatchString(key) || !find["bhl_"].MatchString(link) {
 			t.Fatalf("no look-alikes: %s %s", key, link)
 		}

@@ -36,18 +36,18 @@ type Agent struct {
 
 	// These two fields track the scans for erased tenants that a backup has restored (see eraseRestoredTenants).
 	// They are used only by the goroutine of Run.
-	lastRestoreScan            time.Time // time of the last scan for restored tenants
-	snapshotRestoresAtLastScan uint64    // how many Raft snapshots had been restored when the last scan succeeded
+	lastRestoredTenantScanAt   time.Time // time of the last scan for restored tenants
+	raftRestoreCountAtLastScan uint64    // how many Raft snapshots had been restored when the last scan succeeded
 
 	mu            sync.Mutex
 	retryAtByTask map[string]time.Time // by task name: when a failed task is attempted again
 }
 
 const (
-	maxConcurrentTasks  = 4               // maximum number of tenants that are processed concurrently
-	taskTimeout         = 5 * time.Minute // only guards against a task that hangs
-	taskRetryDelay      = 2 * time.Second // delay before a failed task is attempted again
-	restoreScanInterval = time.Minute     // time between scans for erased tenants that a backup has restored
+	maxConcurrentTasks         = 4               // maximum number of tenants that are processed concurrently
+	taskTimeout                = 5 * time.Minute // only guards against a task that hangs
+	taskRetryDelay             = 2 * time.Second // delay before a failed task is attempted again
+	restoredTenantScanInterval = time.Minute     // time between scans for erased tenants that a backup has restored
 )
 
 // NewAgent returns an Agent. Call Run to start it.
@@ -76,7 +76,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 	var tasks sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentTasks)
 	for _, erasure := range view.Erasures() {
-		if erasure.Step == command.StepSnapshots || !a.isTaskDue(erasure.ID+erasure.Step) || !a.hasWork(view, &erasure) {
+		if erasure.Step == command.StepSnapshots || !a.isTaskDue(erasure.ID+erasure.Step) || !a.hasTaskInCurrentStep(view, &erasure) {
 			continue
 		}
 		slots <- struct{}{}
@@ -112,11 +112,11 @@ func (a *Agent) isTaskDue(name string) bool {
 	return !a.cfg.Now().Before(a.retryAtByTask[name])
 }
 
-// hasWork reports whether this node has a task in the erasure's current step.
-func (a *Agent) hasWork(view *state.View, erasure *command.Erasure) bool {
+// hasTaskInCurrentStep reports whether this node has a task in the erasure's current step.
+func (a *Agent) hasTaskInCurrentStep(view *state.View, erasure *command.Erasure) bool {
 	switch erasure.Step {
 	case command.StepDrain:
-		return a.ownsJournal(view, erasure.Tenant) && !isConfirmedBy(erasure, command.StepDrain, a.cfg.Node)
+		return a.isResponsibleForTenantReceipts(view, erasure.Tenant) && !isConfirmedBy(erasure, command.StepDrain, a.cfg.Node)
 	case command.StepShred:
 		return !isConfirmedBy(erasure, command.StepShred, a.cfg.Node)
 	}
@@ -131,9 +131,9 @@ func (a *Agent) lacksTombstoneForDestroyedShare(erasure *command.Erasure) bool {
 		!hasTombstone(a.cfg.Shares, erasure.Tenant, erasure.ShareID)
 }
 
-// ownsJournal reports whether this node is responsible for sending the usage receipts in the tenant's journal to
+// isResponsibleForTenantReceipts reports whether this node is responsible for sending the usage receipts in the tenant's journal to
 // the cluster's ledger. That is the case once the tenant is assigned to this node and a worker has started here.
-func (a *Agent) ownsJournal(view *state.View, id bulkhead.TenantID) bool {
+func (a *Agent) isResponsibleForTenantReceipts(view *state.View, id bulkhead.TenantID) bool {
 	t, ok := view.Tenant(id)
 	if !ok || t.Epoch == 0 {
 		return false
@@ -242,8 +242,8 @@ func (a *Agent) purgeSnapshots(ctx context.Context, view *state.View) {
 // eraseRestoredTenants finds erased tenants that were brought back by restoring a backup, and erases them
 // again. It scans after every restore, and also periodically in case this node was down at the time.
 func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
-	if a.snapshotRestoresAtLastScan == view.RestoreCount() && !a.lastRestoreScan.IsZero() &&
-		a.cfg.Now().Sub(a.lastRestoreScan) < restoreScanInterval {
+	if a.raftRestoreCountAtLastScan == view.RestoreCount() && !a.lastRestoredTenantScanAt.IsZero() &&
+		a.cfg.Now().Sub(a.lastRestoredTenantScanAt) < restoredTenantScanInterval {
 		return
 	}
 	complete := true
@@ -255,18 +255,18 @@ func (a *Agent) eraseRestoredTenants(ctx context.Context, view *state.View) {
 		if erasure, ok := view.Erasure(id); ok && inProgress(&erasure) {
 			continue
 		}
-		if err := a.eraseAgain(ctx, id); err != nil {
+		if err := a.eraseRestoredTenant(ctx, id); err != nil {
 			complete = false
 			a.cfg.Log.Error("failed to erase a tenant that a backup has restored", zap.String("tenant", string(id)), zap.Error(err))
 		}
 	}
-	a.lastRestoreScan = a.cfg.Now()
+	a.lastRestoredTenantScanAt = a.cfg.Now()
 	if complete {
-		a.snapshotRestoresAtLastScan = view.RestoreCount()
+		a.raftRestoreCountAtLastScan = view.RestoreCount()
 	}
 }
 
-func (a *Agent) eraseAgain(ctx context.Context, id bulkhead.TenantID) error {
+func (a *Agent) eraseRestoredTenant(ctx context.Context, id bulkhead.TenantID) error {
 	erasure := command.Erasure{ID: NewID(), Tenant: id, Reason: reasonErasedAgainAfterRestore}
 	event := newErasureAuditEvent(&erasure, a.cfg.Node, ActionRestored)
 	event.Phase, event.Result = audit.Single, audit.Done

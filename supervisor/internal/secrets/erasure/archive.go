@@ -34,34 +34,34 @@ func (a *archive) addFile(name string, content []byte) error {
 // addSplitFile writes the output of fill to files named STEM-000001EXT, STEM-000002EXT and so on, split at
 // line boundaries. It always writes at least one file, so that empty data is not mistaken for missing data.
 func (a *archive) addSplitFile(stem, ext string, fill func(io.Writer) error) error {
-	p := &splitWriter{archive: a, nameStem: stem, ext: ext}
+	p := &multiFileWriter{archive: a, nameStem: stem, ext: ext}
 	if err := fill(p); err != nil {
 		return fmt.Errorf("%s: %w", stem, err)
 	}
-	if len(p.pending) > 0 || p.fileCount == 0 {
-		return p.flush(len(p.pending))
+	if len(p.bufferedBytes) > 0 || p.fileCount == 0 {
+		return p.flush(len(p.bufferedBytes))
 	}
 	return nil
 }
 
-// splitWriter buffers lines and adds a numbered file to an archive whenever the buffer is full.
-type splitWriter struct {
+// multiFileWriter buffers lines and adds a numbered file to an archive whenever the buffer is full.
+type multiFileWriter struct {
 	archive       *archive
 	nameStem, ext string
 	fileCount     int // number of files written so far
-	pending       []byte
+	bufferedBytes []byte
 }
 
 // Write implements io.Writer.
-func (w *splitWriter) Write(b []byte) (int, error) {
+func (w *multiFileWriter) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {
-		n := min(len(rest), maxArchiveFileBytes-len(w.pending))
-		w.pending = append(w.pending, rest[:n]...)
+		n := min(len(rest), maxArchiveFileBytes-len(w.bufferedBytes))
+		w.bufferedBytes = append(w.bufferedBytes, rest[:n]...)
 		rest = rest[n:]
-		if len(w.pending) < maxArchiveFileBytes {
+		if len(w.bufferedBytes) < maxArchiveFileBytes {
 			break
 		}
-		end := bytes.LastIndexByte(w.pending, '\n') + 1
+		end := bytes.LastIndexByte(w.bufferedBytes, '\n') + 1
 		if end == 0 {
 			return 0, errors.New("a line exceeds the maximum file size")
 		}
@@ -73,11 +73,11 @@ func (w *splitWriter) Write(b []byte) (int, error) {
 }
 
 // flush writes the first n buffered bytes as the next file.
-func (w *splitWriter) flush(n int) error {
+func (w *multiFileWriter) flush(n int) error {
 	w.fileCount++
-	if err := w.archive.addFile(fmt.Sprintf("%s-%06d%s", w.nameStem, w.fileCount, w.ext), w.pending[:n]); err != nil {
+	if err := w.archive.addFile(fmt.Sprintf("%s-%06d%s", w.nameStem, w.fileCount, w.ext), w.bufferedBytes[:n]); err != nil {
 		return err
 	}
-	w.pending = append(w.pending[:0], w.pending[n:]...)
+	w.bufferedBytes = append(w.bufferedBytes[:0], w.bufferedBytes[n:]...)
 	return nil
 }

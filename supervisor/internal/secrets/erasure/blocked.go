@@ -23,14 +23,14 @@ func (d *Driver) blockedReason(view *state.View, erasure *command.Erasure) strin
 	case command.StepRetain:
 		return d.retentionBlockedReason(view, erasure)
 	case command.StepShred, command.StepSnapshots:
-		return d.unconfirmedReason(view, erasure)
+		return d.missingConfirmationsReason(view, erasure)
 	}
 	return ""
 }
 
-// waitBeforeAcceptingReceiptLoss is how long an erasure still waits for the tenant's last usage receipts after the
+// finalUsageRecordsGracePeriod is how long an erasure still waits for the tenant's last usage receipts after the
 // operator has agreed to proceed without them. A healthy worker commits them sooner.
-const waitBeforeAcceptingReceiptLoss = 30 * time.Second
+const finalUsageRecordsGracePeriod = 30 * time.Second
 
 // drainBlockedReason returns why the step that stops the tenant's worker and collects its last receipts (StepDrain)
 // cannot complete, or "" if it can. Only the tenant's current node must confirm the step, because it has taken over
@@ -41,7 +41,7 @@ func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) 
 	if !ok || t.Epoch == 0 || hasTombstone(d.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
 		return "" // the tenant has no usage receipts, or they can no longer be decrypted
 	}
-	if erasure.AcceptLoss && d.cfg.Now().Sub(time.UnixMilli(erasure.StepAt)) >= waitBeforeAcceptingReceiptLoss {
+	if erasure.AcceptLoss && d.cfg.Now().Sub(time.UnixMilli(erasure.StepAt)) >= finalUsageRecordsGracePeriod {
 		return ""
 	}
 	switch {
@@ -67,8 +67,8 @@ func (d *Driver) retentionBlockedReason(view *state.View, erasure *command.Erasu
 	return ""
 }
 
-// unconfirmedReason names the cluster members that have not confirmed the current step, or returns "" if all have.
-func (d *Driver) unconfirmedReason(view *state.View, erasure *command.Erasure) string {
+// missingConfirmationsReason names the cluster members that have not confirmed the current step, or returns "" if all have.
+func (d *Driver) missingConfirmationsReason(view *state.View, erasure *command.Erasure) string {
 	var missing []string
 	for _, node := range view.Nodes() {
 		if !isConfirmedBy(erasure, erasure.Step, node.ID) {

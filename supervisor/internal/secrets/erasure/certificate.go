@@ -182,7 +182,7 @@ func VerifyCertificate(raw []byte, vkey string) (Certificate, error) {
 	if err != nil {
 		return Certificate{}, fmt.Errorf("verify certificate: %w", err)
 	}
-	c, err := parseText(n.Text)
+	c, err := parseCertificateText(n.Text)
 	if err != nil {
 		return Certificate{}, fmt.Errorf("read certificate: %w", err)
 	}

@@ -34,7 +34,7 @@ func signWithTestKey(t *testing.T, c *Certificate) (raw []byte, vkey string, sig
 	return raw, vkey, signer
 }
 
-func TestSignedCertificateRoundTrips(t *testing.T) {
+func TestSignedErasureCertificateVerifiesAndParsesToTheOriginal(t *testing.T) {
 	c := sampleCertificate()
 	raw, vkey, _ := signWithTestKey(t, c)
 	got, err := VerifyCertificate(raw, vkey)
@@ -94,7 +94,7 @@ func FuzzVerifyCertificate(f *testing.F) {
 	f.Add(sampleCertificate().Text())
 	f.Add(certificateHeading + "\nstep: {}\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		c, err := parseText(text)
+		c, err := parseCertificateText(text)
 		if err == nil && c.Text() != text {
 			t.Errorf("two texts for one certificate:\n%q\n%q", text, c.Text())
 		}

@@ -37,44 +37,44 @@ func encodeJSON(v any) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// textField is one line of a certificate's text. value is a pointer to the corresponding Go field.
-type textField struct {
+// certificateTextField is one line of a certificate's text. value is a pointer to the corresponding Go field.
+type certificateTextField struct {
 	name  string
 	value any
 }
 
 // scalarFields returns the fields that occur exactly once, in the order of the text.
-func (c *Certificate) scalarFields() []textField {
-	return []textField{
+func (c *Certificate) scalarFields() []certificateTextField {
+	return []certificateTextField{
 		{"cluster", &c.Cluster}, {"tenant", &c.Tenant}, {"plan", &c.Plan}, {"reason", &c.Reason}, {"by", &c.By},
 		{"started", &c.Started}, {"certified", &c.Certified}, {"share", &c.Share}, {"data-key", &c.DataKey},
 		{"keys-revoked", &c.KeysRevoked}, {"export", &c.Export}, {"audit-log", &c.AuditLog},
 	}
 }
 
-func (c *Certificate) allFields() []textField {
+func (c *Certificate) allFields() []certificateTextField {
 	out := c.scalarFields()
 	for i := range c.Steps {
-		out = append(out, textField{"step", &c.Steps[i]})
+		out = append(out, certificateTextField{"step", &c.Steps[i]})
 	}
 	for i := range c.Nodes {
-		out = append(out, textField{"node", &c.Nodes[i]})
+		out = append(out, certificateTextField{"node", &c.Nodes[i]})
 	}
 	for i := range c.Usage {
-		out = append(out, textField{"usage-kept", &c.Usage[i]})
+		out = append(out, certificateTextField{"usage-kept", &c.Usage[i]})
 	}
 	for i := range c.Method {
-		out = append(out, textField{"method", &c.Method[i]})
+		out = append(out, certificateTextField{"method", &c.Method[i]})
 	}
 	for i := range c.NotCovered {
-		out = append(out, textField{"not-covered", &c.NotCovered[i]})
+		out = append(out, certificateTextField{"not-covered", &c.NotCovered[i]})
 	}
 	return out
 }
 
-// parseText is the inverse of Text. It rejects any text that differs from the output of Text, so that
+// parseCertificateText is the inverse of Text. It rejects any text that differs from the output of Text, so that
 // human readers and programs cannot interpret a certificate differently.
-func parseText(text string) (*Certificate, error) {
+func parseCertificateText(text string) (*Certificate, error) {
 	rest, ok := strings.CutPrefix(text, certificateHeading+"\n")
 	if !ok {
 		return nil, errors.New("not a certificate of destruction in a supported format")
@@ -91,7 +91,7 @@ func parseText(text string) (*Certificate, error) {
 		}
 		target := scalars[name]
 		if target == nil {
-			target = c.appendElement(name)
+			target = c.appendZeroToListField(name)
 		}
 		if target == nil {
 			return nil, fmt.Errorf("unknown field %.80q", name)
@@ -106,9 +106,9 @@ func parseText(text string) (*Certificate, error) {
 	return c, nil
 }
 
-// appendElement appends a zero element to the certificate's list field with the given name and returns a pointer to
+// appendZeroToListField appends a zero element to the certificate's list field with the given name and returns a pointer to
 // it. It returns nil if there is no such list.
-func (c *Certificate) appendElement(name string) any {
+func (c *Certificate) appendZeroToListField(name string) any {
 	switch name {
 	case "step":
 		return appendZero(&c.Steps)

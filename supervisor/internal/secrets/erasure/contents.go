@@ -46,7 +46,7 @@ func writeAPIKeysCSV(w io.Writer, view *state.View, id bulkhead.TenantID) error 
 	})
 	for _, k := range view.Keys(id) {
 		out.Write([]string{
-			string(k.ID), k.Display, k.Project, k.Env, k.Account, k.Owner, k.Service, escapeFormula(k.Label),
+			string(k.ID), k.Display, k.Project, k.Env, k.Account, k.Owner, k.Service, escapeSpreadsheetFormula(k.Label),
 			strconv.FormatBool(k.Personal),
 			strings.Join(k.Models, " "), strings.Join(k.Endpoints, " "), strings.Join(k.Sources, " "), k.CreatedBy,
 			formatTime(k.CreatedAt), formatTime(k.ExpiresAt), formatTime(k.RevokedAt),
@@ -56,8 +56,8 @@ func writeAPIKeysCSV(w io.Writer, view *state.View, id bulkhead.TenantID) error 
 	return out.Error()
 }
 
-// escapeFormula escapes a CSV value that a spreadsheet would interpret as a formula.
-func escapeFormula(s string) string {
+// escapeSpreadsheetFormula escapes a CSV value that a spreadsheet would interpret as a formula.
+func escapeSpreadsheetFormula(s string) string {
 	if s != "" && strings.ContainsRune("=+-@\t\r\n", rune(s[0])) {
 		return "'" + s
 	}

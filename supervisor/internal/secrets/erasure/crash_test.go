@@ -7,51 +7,51 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// scenario describes the cluster and the options with which an erasure is run.
-type scenario struct {
-	name         string
-	nodeCount    int
-	beginOptions []func(*command.BeginErasure)
-	chooseLeader func(s *sim) func(n *simNode) bool // chooses the leader; if nil, the leader changes only when it crashes
+// erasureScenario describes the cluster and the options with which an erasure is run.
+type erasureScenario struct {
+	name                string
+	nodeCount           int
+	beginErasureOptions []func(*command.BeginErasure)
+	chooseLeader        func(s *sim) func(n *simNode) bool // chooses the leader; if nil, the leader changes only when it crashes
 }
 
-const ageKey = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
+const testAgePublicKey = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 
-func scenarios() []scenario {
-	export := func(b *command.BeginErasure) { b.Recipient = ageKey }
+func erasureScenarios() []erasureScenario {
+	export := func(b *command.BeginErasure) { b.Recipient = testAgePublicKey }
 	retain := func(b *command.BeginErasure) { b.NotBefore = 1_700_000_000_000 + 5*60_000 }
-	return []scenario{
+	return []erasureScenario{
 		{name: "one node", nodeCount: 1},
-		{name: "three nodes", nodeCount: 3, beginOptions: []func(*command.BeginErasure){export, retain}},
+		{name: "three nodes", nodeCount: 3, beginErasureOptions: []func(*command.BeginErasure){export, retain}},
 		{name: "leader changes every round", nodeCount: 3, chooseLeader: func(s *sim) func(*simNode) bool {
 			return func(n *simNode) bool { return s.nodes[int(s.now.Unix()/60)%len(s.nodes)] == n }
 		}},
-		{name: "every node acts as leader", nodeCount: 3, beginOptions: []func(*command.BeginErasure){export}, chooseLeader: func(*sim) func(*simNode) bool {
+		{name: "every node acts as leader", nodeCount: 3, beginErasureOptions: []func(*command.BeginErasure){export}, chooseLeader: func(*sim) func(*simNode) bool {
 			return func(*simNode) bool { return true }
 		}},
 	}
 }
 
-func (st *scenario) start(t testing.TB) *sim {
+func (st *erasureScenario) start(t testing.TB) *sim {
 	s := newSim(t, st.nodeCount)
 	if st.chooseLeader != nil {
 		s.actsAsLeader = st.chooseLeader(s)
 	}
-	s.beginErasure(st.beginOptions...)
+	s.beginErasure(st.beginErasureOptions...)
 	return s
 }
 
-// faultStride returns the distance between the simulated operations at which a test injects faults: 1 normally, and
+// opsBetweenInjectedFaults returns the distance between the simulated operations at which a test injects faults: 1 normally, and
 // n under -short.
-func faultStride(n int) int {
+func opsBetweenInjectedFaults(n int) int {
 	if testing.Short() {
 		return n
 	}
 	return 1
 }
 
-func TestErasureCompletesDespiteAnyFaultAtAnyOperation(t *testing.T) {
-	for _, st := range scenarios() {
+func TestTenantErasureCompletesDespiteACrashOrErrorAtAnyOperation(t *testing.T) {
+	for _, st := range erasureScenarios() {
 		t.Run(st.name, func(t *testing.T) {
 			faultFree := st.start(t)
 			faultFree.runUntilErased(30)
@@ -59,7 +59,7 @@ func TestErasureCompletesDespiteAnyFaultAtAnyOperation(t *testing.T) {
 				t.Fatalf("the erasure took only %d operations, so the faults below would miss most of it", faultFree.opCount)
 			}
 			runs := 0
-			for at := 1; at <= faultFree.opCount; at += faultStride(3) {
+			for at := 1; at <= faultFree.opCount; at += opsBetweenInjectedFaults(3) {
 				for kind := crashBefore; kind < numFaults; kind++ {
 					runs++
 					s := st.start(t)
@@ -75,13 +75,13 @@ func TestErasureCompletesDespiteAnyFaultAtAnyOperation(t *testing.T) {
 	}
 }
 
-func TestErasureCompletesDespiteAnyTwoCrashes(t *testing.T) {
-	for _, st := range scenarios()[:2] {
+func TestTenantErasureCompletesDespiteAnyTwoNodeCrashes(t *testing.T) {
+	for _, st := range erasureScenarios()[:2] {
 		t.Run(st.name, func(t *testing.T) {
 			faultFree := st.start(t)
 			faultFree.runUntilErased(30)
-			for first := 1; first <= faultFree.opCount; first += faultStride(3) {
-				for second := first + 1; second <= faultFree.opCount+3; second += faultStride(3) {
+			for first := 1; first <= faultFree.opCount; first += opsBetweenInjectedFaults(3) {
+				for second := first + 1; second <= faultFree.opCount+3; second += opsBetweenInjectedFaults(3) {
 					s := st.start(t)
 					s.faultsByOp[first], s.faultsByOp[second] = crashAfter, crashAfter
 					if (first+second)%2 == 0 {
@@ -99,8 +99,8 @@ func TestErasureCompletesDespiteAnyTwoCrashes(t *testing.T) {
 
 // The test repeats the erasure many times, and each time places a legal hold (an order that forbids deleting the
 // tenant's data) before a different simulated operation.
-func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
-	for _, st := range scenarios() {
+func TestLegalHoldDuringTenantErasureEitherPreservesAllDataOrIsRejected(t *testing.T) {
+	for _, st := range erasureScenarios() {
 		t.Run(st.name, func(t *testing.T) {
 			faultFree := st.start(t)
 			faultFree.runUntilErased(30)
@@ -113,8 +113,8 @@ func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
 					accepted = err == nil
 				}
 				for range 10 {
-					s.runRound()
-					if p := s.erasure(); p.Step == command.StepExport && p.Recipient != "" {
+					s.runReconcileRound()
+					if p := s.currentErasure(); p.Step == command.StepExport && p.Recipient != "" {
 						s.apply(&command.AdvanceErasure{Tenant: tenantName, ID: p.ID, Step: p.Step, ExportSHA256: make([]byte, 32)})
 					}
 				}
@@ -122,11 +122,11 @@ func TestLegalHoldEitherPreventsAllDestructionOrIsRejected(t *testing.T) {
 					late++
 				} else {
 					held++
-					if p := s.erasure(); p.Step != command.StepRetain || p.Waiting != "legal hold: case 7" {
+					if p := s.currentErasure(); p.Step != command.StepRetain || p.Waiting != "legal hold: case 7" {
 						t.Fatalf("hold before operation %d (%s): %+v", at, s.opNames[at-1], p)
 					}
 					for _, n := range s.nodes {
-						if !n.hasShare || !n.hasFiles || n.filesErased {
+						if !n.hasKeyShare || !n.hasTenantFiles || n.filesErased {
 							t.Fatalf("hold before operation %d: %s destroyed something", at, n.id)
 						}
 					}

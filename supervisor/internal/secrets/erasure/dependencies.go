@@ -78,12 +78,12 @@ const (
 	auditTimeout   = 10 * time.Second // maximum time to commit an audit event
 	proposeTimeout = 20 * time.Second
 	// Maximum time between two checks of the erasures' progress, in case nothing signals a change.
-	reconcileInterval = time.Second
-	minReconcileGap   = 100 * time.Millisecond // limits the rate of reconciliation in a busy cluster
+	reconcileInterval         = time.Second
+	minPauseBetweenReconciles = 100 * time.Millisecond // limits the rate of reconciliation in a busy cluster
 )
 
-// stepSequence lists the steps of an erasure in order.
-var stepSequence = []string{
+// erasureStepOrder lists the steps of an erasure in order.
+var erasureStepOrder = []string{
 	command.StepDrain, command.StepExport, command.StepRetain, command.StepShred,
 	command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone,
 }
@@ -91,8 +91,8 @@ var stepSequence = []string{
 // inProgress reports whether an erasure has not finished yet.
 func inProgress(erasure *command.Erasure) bool { return erasure.Step != command.StepDone }
 
-// stepIndex returns the position of a step in stepSequence, or -1 if the step is unknown.
-func stepIndex(step string) int { return slices.Index(stepSequence, step) }
+// stepIndex returns the position of a step in erasureStepOrder, or -1 if the step is unknown.
+func stepIndex(step string) int { return slices.Index(erasureStepOrder, step) }
 
 // hasTombstone reports whether this node has a tombstone (a record of destruction) for the key share. It returns
 // false for an empty ID.
@@ -121,7 +121,7 @@ func isStateConflict(err error) bool {
 }
 
 // reconcileOnChange calls reconcile after every change of the replicated state and at least every
-// reconcileInterval, until ctx is canceled. It pauses for minReconcileGap between calls.
+// reconcileInterval, until ctx is canceled. It pauses for minPauseBetweenReconciles between calls.
 func reconcileOnChange(ctx context.Context, w Watcher, reconcile func(context.Context)) {
 	changed, stop := w.Watch()
 	defer stop()
@@ -129,7 +129,7 @@ func reconcileOnChange(ctx context.Context, w Watcher, reconcile func(context.Co
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		reconcile(ctx)
-		gap := time.NewTimer(minReconcileGap)
+		gap := time.NewTimer(minPauseBetweenReconciles)
 		select {
 		case <-gap.C:
 		case <-ctx.Done():

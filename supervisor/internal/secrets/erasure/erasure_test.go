@@ -19,25 +19,25 @@ func (s *sim) beginErasure(edit ...func(*command.BeginErasure)) {
 	s.mustApply(cmd)
 }
 
-func (s *sim) runRounds(n int) {
+func (s *sim) runReconcileRounds(n int) {
 	for range n {
-		s.runRound()
+		s.runReconcileRound()
 	}
 }
 
 // When a node that is down is removed from the cluster, the erasure completes without it. The certificate of
 // destruction must not claim that the data on that node's disk was destroyed.
-func TestErasureWaitsForDownNodeUntilItIsRemoved(t *testing.T) {
+func TestTenantErasureWaitsForDownNodeUntilItIsRemovedFromCluster(t *testing.T) {
 	s := newSim(t, 3)
 	s.nodes[2].down = true
 	s.beginErasure()
-	s.runRounds(20)
-	if p := s.erasure(); p.Step != command.StepShred || p.Waiting != "not confirmed by n3" {
+	s.runReconcileRounds(20)
+	if p := s.currentErasure(); p.Step != command.StepShred || p.Waiting != "not confirmed by n3" {
 		t.Fatalf("with n3 down: %+v", p)
 	}
 	s.mustApply(&command.RemoveNode{ID: "n3"})
 	s.runUntilErased(20)
-	c, err := VerifyCertificate(s.erasure().Certificate, s.verifierKey)
+	c, err := VerifyCertificate(s.currentErasure().Certificate, s.certificateVerifierKey)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,19 +54,19 @@ func TestErasureWaitsForDownNodeUntilItIsRemoved(t *testing.T) {
 func TestErasureWaitsForTenantsNewNodeAfterFailover(t *testing.T) {
 	s := newSim(t, 3)
 	s.beginErasure()
-	s.nodes[0].down, s.leaderIndex = true, 1
-	s.runRounds(5)
-	if p := s.erasure(); p.Step != command.StepDrain || !strings.HasPrefix(p.Waiting, "node n1 has not stopped the worker") {
+	s.nodes[0].down, s.leaderNodeIndex = true, 1
+	s.runReconcileRounds(5)
+	if p := s.currentErasure(); p.Step != command.StepDrain || !strings.HasPrefix(p.Waiting, "node n1 has not stopped the worker") {
 		t.Fatalf("with the owner down: %+v", p)
 	}
 	s.mustApply(&command.Assign{Moves: []command.Move{{Tenant: tenantName, From: "n1", To: "n2"}}})
-	s.runRounds(5)
-	if p := s.erasure(); p.Step != command.StepDrain {
+	s.runReconcileRounds(5)
+	if p := s.currentErasure(); p.Step != command.StepDrain {
 		t.Fatalf("drained by a node that has not taken over: %+v", p)
 	}
 	s.mustApply(&command.BeginEpoch{Tenant: tenantName, Node: "n2", PublicKey: make([]byte, 32)})
-	s.runRounds(5)
-	if p := s.erasure(); p.Step != command.StepShred {
+	s.runReconcileRounds(5)
+	if p := s.currentErasure(); p.Step != command.StepShred {
 		t.Fatalf("after n2 took over: %+v", p)
 	}
 	// Node n2 has committed the usage receipts that node n1 left behind.
@@ -77,29 +77,29 @@ func TestErasureWaitsForTenantsNewNodeAfterFailover(t *testing.T) {
 func TestAcceptingLossOfUsageRecordsUnblocksErasureAndIsStatedInCertificate(t *testing.T) {
 	s := newSim(t, 3)
 	// The node has a usage journal that no worker can open.
-	s.nodes[0].unreadableJournal, s.nodes[0].hasUncommittedReceipts = true, false
+	s.nodes[0].hasUndecryptableUsageJournal, s.nodes[0].hasUncommittedReceipts = true, false
 	s.beginErasure()
-	s.runRounds(5)
-	if p := s.erasure(); p.Step != command.StepDrain {
+	s.runReconcileRounds(5)
+	if p := s.currentErasure(); p.Step != command.StepDrain {
 		t.Fatalf("%+v", p)
 	}
 	s.beginErasure(func(b *command.BeginErasure) { b.AcceptLoss = true })
 	s.runUntilErased(20)
-	c, err := VerifyCertificate(s.erasure().Certificate, s.verifierKey)
+	c, err := VerifyCertificate(s.currentErasure().Certificate, s.certificateVerifierKey)
 	if err != nil || !strings.Contains(strings.Join(c.NotCovered, " "), "its loss was accepted") {
 		t.Errorf("the certificate does not mention the loss: %q, %v", c.NotCovered, err)
 	}
 }
 
 func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
-	for _, recipient := range []string{"", ageKey} {
+	for _, recipient := range []string{"", testAgePublicKey} {
 		s := newSim(t, 3)
 		var before bytes.Buffer
 		if recipient != "" { // take the backup while the erasure waits for the export
 			s.beginErasure(func(b *command.BeginErasure) { b.Recipient = recipient })
-			s.runRounds(3)
-			if s.erasure().Step != command.StepExport {
-				t.Fatalf("at %q", s.erasure().Step)
+			s.runReconcileRounds(3)
+			if s.currentErasure().Step != command.StepExport {
+				t.Fatalf("at %q", s.currentErasure().Step)
 			}
 		}
 		if _, err := s.state.View().WriteTo(&before); err != nil {
@@ -112,17 +112,17 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 		if err := s.state.Restore(&before); err != nil {
 			t.Fatal(err)
 		}
-		s.certificates, s.deletedAtIndex = map[string]bool{}, 0
-		s.nodes[1].hasFiles = true          // simulate that a restored disk image brought the tenant's files back
-		s.nodes[0].unreadableJournal = true // simulate a restored usage journal that no worker can decrypt
+		s.seenErasureCertificates, s.tenantDeletedAtRaftIndex = map[string]bool{}, 0
+		s.nodes[1].hasTenantFiles = true               // simulate that a restored disk image brought the tenant's files back
+		s.nodes[0].hasUndecryptableUsageJournal = true // simulate a restored usage journal that no worker can decrypt
 		for range 30 {
-			if p := s.erasure(); p.Step == command.StepDone {
+			if p := s.currentErasure(); p.Step == command.StepDone {
 				break
 			}
-			s.runRound()
+			s.runReconcileRound()
 		}
-		p := s.erasure()
-		s.wantRevokedKeys = p.KeysRevoked
+		p := s.currentErasure()
+		s.wantRevokedAPIKeyCount = p.KeysRevoked
 		s.checkErasureComplete(&p)
 		again := s.hasAuditEvent(p.ID + " single " + ActionRestored)
 		switch {
@@ -146,13 +146,13 @@ func TestNodeThatJoinsAfterErasureRecordsTenantKeyAsDestroyed(t *testing.T) {
 	s.runUntilErased(30)
 	s.join("n4")
 	n := s.addNode("n4")
-	n.hasFiles, n.hasShare = false, false
-	s.runRounds(2)
-	if !n.tombstones[string(shareID())] {
+	n.hasTenantFiles, n.hasKeyShare = false, false
+	s.runReconcileRounds(2)
+	if !n.destroyedShareIDs[string(sampleKeyShareID())] {
 		t.Error("a node that joined after the erasure has no tombstone")
 	}
 	again := n.opCount
-	s.runRounds(2)
+	s.runReconcileRounds(2)
 	if n.opCount != again {
 		t.Errorf("the node keeps repeating operations: %v", s.opNames[again:])
 	}
@@ -160,23 +160,23 @@ func TestNodeThatJoinsAfterErasureRecordsTenantKeyAsDestroyed(t *testing.T) {
 
 func TestTenantThatNeverStartedAWorkerCanBeErased(t *testing.T) {
 	plain := newEmptySim(t, 1)
-	plain.nodes[0].hasShare = false
+	plain.nodes[0].hasKeyShare = false
 	plain.mustApply(&command.Apply{Upsert: tenantObjects()})
 	plain.beginErasure()
 	for range 10 {
-		plain.runRound()
+		plain.runReconcileRound()
 	}
-	p := plain.erasure()
+	p := plain.currentErasure()
 	if p.Step != command.StepDone {
 		t.Fatalf("at %+v", p)
 	}
-	c, err := VerifyCertificate(p.Certificate, plain.verifierKey)
+	c, err := VerifyCertificate(p.Certificate, plain.certificateVerifierKey)
 	if err != nil || c.Share != "" || len(c.Nodes) != 2 {
 		t.Errorf("certificate: %+v, %v", c.Nodes, err)
 	}
 }
 
-func TestNothingIsDestroyedWhileAuditLogIsUnavailable(t *testing.T) {
+func TestTenantErasureDestroysNothingWhileAuditLogIsUnavailable(t *testing.T) {
 	s := newSim(t, 1)
 	s.beginErasure()
 	for at := 1; at < 200; at++ { // make every audit record fail
@@ -186,9 +186,9 @@ func TestNothingIsDestroyedWhileAuditLogIsUnavailable(t *testing.T) {
 			}
 		}
 	}
-	s.runRounds(10)
-	if p := s.erasure(); p.Step != command.StepRetain || !s.nodes[0].hasShare {
-		t.Fatalf("without an audit log: step %s, share %v", p.Step, s.nodes[0].hasShare)
+	s.runReconcileRounds(10)
+	if p := s.currentErasure(); p.Step != command.StepRetain || !s.nodes[0].hasKeyShare {
+		t.Fatalf("without an audit log: step %s, share %v", p.Step, s.nodes[0].hasKeyShare)
 	}
 	s.hooksBeforeOp = map[int]func(){}
 	s.runUntilErased(20)
@@ -197,18 +197,18 @@ func TestNothingIsDestroyedWhileAuditLogIsUnavailable(t *testing.T) {
 func TestCanceledErasureDestroysNothingAndCanBeRestarted(t *testing.T) {
 	s := newSim(t, 1)
 	s.beginErasure(func(b *command.BeginErasure) { b.NotBefore = s.now.UnixMilli() + 1e9 })
-	s.runRounds(5)
-	p := s.erasure()
+	s.runReconcileRounds(5)
+	p := s.currentErasure()
 	if p.Step != command.StepRetain || !strings.HasPrefix(p.Waiting, "retention until 2023-11-") {
 		t.Fatalf("%+v", p)
 	}
 	s.mustApply(&command.CancelErasure{Tenant: tenantName, ID: p.ID})
-	s.runRounds(5)
-	if n := s.nodes[0]; !n.hasShare || !n.hasFiles || n.filesErased {
+	s.runReconcileRounds(5)
+	if n := s.nodes[0]; !n.hasKeyShare || !n.hasTenantFiles || n.filesErased {
 		t.Error("data was destroyed after the erasure was canceled")
 	}
 	s.beginErasure(func(b *command.BeginErasure) { b.ID = "era_2" })
-	s.wantRevokedKeys = 0 // the first erasure has already revoked the keys
+	s.wantRevokedAPIKeyCount = 0 // the first erasure has already revoked the keys
 	s.runUntilErased(20)
 }
 

@@ -58,7 +58,7 @@ func (e *Exporter) VerifierKey() string { return e.cfg.VerifierKey }
 const (
 	estimatedBytesPerRequest    = 900
 	estimatedBytesPerAuditEvent = 700
-	baseArchiveBytes            = 16 << 10
+	estimatedFixedArchiveBytes  = 16 << 10
 )
 
 // EstimateSize returns the approximate size of the tenant's archive in bytes.
@@ -66,7 +66,7 @@ func (e *Exporter) EstimateSize(tenant bulkhead.TenantID) int64 {
 	view := e.cfg.Cluster.State().View()
 	t, _ := view.Tenant(tenant)
 	log, _ := view.AuditLog(audit.TenantLog(tenant))
-	return baseArchiveBytes + int64(t.TreeSize)*estimatedBytesPerRequest + int64(log.Size)*estimatedBytesPerAuditEvent
+	return estimatedFixedArchiveBytes + int64(t.TreeSize)*estimatedBytesPerRequest + int64(log.Size)*estimatedBytesPerAuditEvent
 }
 
 // CheckRecipient returns an error unless recipient is an age X25519 public key.
@@ -127,7 +127,7 @@ func (e *Exporter) Export(ctx context.Context, w io.Writer, tenant bulkhead.Tena
 
 // writeFiles writes the files of the archive.
 func (e *Exporter) writeFiles(ctx context.Context, out *archive, view *state.View, id bulkhead.TenantID, pages *requestLogPager) error {
-	if err := out.addFile("README.txt", []byte(readme(id, view))); err != nil {
+	if err := out.addFile("README.txt", []byte(exportReadmeText(id, view))); err != nil {
 		return err
 	}
 	if err := out.addSplitFile("objects", ".yaml", func(w io.Writer) error { return writeTenantManifests(w, view, id) }); err != nil {
@@ -157,7 +157,7 @@ func (e *Exporter) writeFiles(ctx context.Context, out *archive, view *state.Vie
 	return out.addSplitFile("requests", ".ndjson", func(w io.Writer) error { return pages.copyAll(ctx, w) })
 }
 
-func readme(tenant bulkhead.TenantID, view *state.View) string {
+func exportReadmeText(tenant bulkhead.TenantID, view *state.View) string {
 	return fmt.Sprintf(`Export of tenant %s from Bulkhead, as of %s.
 
 objects-*.yaml     desired state: tenant, projects, service accounts, providers, routes, policies (no credentials)

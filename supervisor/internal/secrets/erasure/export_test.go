@@ -24,18 +24,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// loggedText has the maximum combined length of a logged request and its response.
-var loggedText = strings.Repeat("said ", 128<<10/5)
+// maxSizeLoggedContent has the maximum combined length of a logged request and its response.
+var maxSizeLoggedContent = strings.Repeat("said ", 128<<10/5)
 
 // fakeWorker serves receiptCount request log entries (receipts), newest first, as a tenant's worker process does.
 type fakeWorker struct {
-	receiptCount      int
-	abortAfterLines   int  // if positive, the connection is aborted after this many lines of a response
-	addForeignReceipt bool // include a receipt of another tenant
-	queryCount        int
-	releaseCount      int
-	unavailableErr    error
-	url               string
+	receiptCount           int
+	abortAfterLines        int  // if positive, the connection is aborted after this many lines of a response
+	addOtherTenantsReceipt bool // include a receipt of another tenant
+	queryCount             int
+	releaseCount           int
+	unavailableErr         error
+	url                    string
 }
 
 func (w *fakeWorker) start(t testing.TB) {
@@ -60,12 +60,12 @@ func (w *fakeWorker) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler)
 		}
 		r := receipt.Receipt{Tenant: tenantName, Seq: uint64(seq), Epoch: 1, Request: bulkhead.RequestID(fmt.Sprintf("req_%032x", seq)), Salt: strings.Repeat("ab", 16)}
-		if w.addForeignReceipt && given == 3 {
+		if w.addOtherTenantsReceipt && given == 3 {
 			r.Tenant = "globex"
 		}
 		line := r.AppendJSON(nil)
 		if seq == 7 && q.Get("content") == "true" {
-			line = receipt.Join(line, []byte(`{"prompt":"`+loggedText+`"}`))
+			line = receipt.Join(line, []byte(`{"prompt":"`+maxSizeLoggedContent+`"}`))
 		}
 		out.Write(append(line, '\n'))
 	}
@@ -129,10 +129,10 @@ func exportFixture(t *testing.T, w *fakeWorker) (*Exporter, *age.X25519Identity)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return NewExporter(ExporterConfig{Cluster: s.nodes[0], Workers: w, Usage: ledger.NewLedger(s.nodes[0]), Audit: fakeAudit{}, VerifierKey: s.verifierKey}), id
+	return NewExporter(ExporterConfig{Cluster: s.nodes[0], Workers: w, Usage: ledger.NewLedger(s.nodes[0]), Audit: fakeAudit{}, VerifierKey: s.certificateVerifierKey}), id
 }
 
-func TestExportContainsAllDataExceptSecrets(t *testing.T) {
+func TestTenantExportContainsAllDataExceptSecrets(t *testing.T) {
 	w := &fakeWorker{receiptCount: 25_000}
 	e, id := exportFixture(t, w)
 	e.pageSize = 10_000
@@ -167,7 +167,7 @@ func TestExportContainsAllDataExceptSecrets(t *testing.T) {
 			t.Fatalf("line %d: %s", i, line)
 		}
 	}
-	if !strings.Contains(log.String(), loggedText) {
+	if !strings.Contains(log.String(), maxSizeLoggedContent) {
 		t.Error("the texts that were logged are missing")
 	}
 	all := files["objects-000001.yaml"] + files["keys-000001.csv"] + files["README.txt"]
@@ -191,9 +191,9 @@ func TestExportContainsAllDataExceptSecrets(t *testing.T) {
 	}
 }
 
-func TestFailedExportCannotBeFullyDecrypted(t *testing.T) {
+func TestArchiveOfInterruptedTenantExportCannotBeDecryptedToItsEnd(t *testing.T) {
 	for name, w := range map[string]*fakeWorker{
-		"connection breaks": {receiptCount: 1000, abortAfterLines: 700}, "another tenant's receipt": {receiptCount: 1000, addForeignReceipt: true},
+		"connection breaks": {receiptCount: 1000, abortAfterLines: 700}, "another tenant's receipt": {receiptCount: 1000, addOtherTenantsReceipt: true},
 	} {
 		e, id := exportFixture(t, w)
 		var raw bytes.Buffer
@@ -206,7 +206,7 @@ func TestFailedExportCannotBeFullyDecrypted(t *testing.T) {
 	}
 }
 
-func TestExportReportsEarlyErrorsBeforeWriting(t *testing.T) {
+func TestTenantExportWritesNothingIfWorkerIsDownOrTenantOrRecipientIsInvalid(t *testing.T) {
 	w := &fakeWorker{receiptCount: 1, unavailableErr: bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "no")}
 	e, id := exportFixture(t, w)
 	for name, run := range map[string]func(io.Writer) error{
@@ -226,7 +226,7 @@ func TestExportReportsEarlyErrorsBeforeWriting(t *testing.T) {
 	}
 }
 
-func TestExportMemoryIsBounded(t *testing.T) {
+func TestTenantExportUsesBoundedMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("exports more than 30 MiB")
 	}

@@ -22,27 +22,27 @@ import (
 // sim simulates a cluster of fake nodes that share one real state machine. Every side effect and proposal of their
 // erasure drivers and agents is a numbered operation, at which a test can inject a fault.
 type sim struct {
-	t            testing.TB
-	mu           sync.Mutex
-	state        *state.State
-	raftIndex    uint64
-	now          time.Time
-	nodes        []*simNode
-	leaderIndex  int
-	actsAsLeader func(n *simNode) bool // reports whether a node acts as the leader
-	verifierKey  string
-	signer       note.Signer
+	t                      testing.TB
+	mu                     sync.Mutex
+	state                  *state.State
+	raftIndex              uint64
+	now                    time.Time
+	nodes                  []*simNode
+	leaderNodeIndex        int
+	actsAsLeader           func(n *simNode) bool // reports whether a node acts as the leader
+	certificateVerifierKey string
+	signer                 note.Signer
 
-	opCount          int               // number of operations so far
-	opNames          []string          // names of the operations so far
-	faultsByOp       map[int]fault     // faults to inject, by operation number
-	hooksBeforeOp    map[int]func()    // hooks to run before an operation, by operation number
-	delayedProposals []command.Command // delayed proposals, which are applied at the end of the round
+	opCount              int               // number of operations so far
+	opNames              []string          // names of the operations so far
+	faultsByOp           map[int]fault     // faults to inject, by operation number
+	hooksBeforeOp        map[int]func()    // hooks to run before an operation, by operation number
+	delayedRaftProposals []command.Command // delayed proposals, which are applied at the end of the round
 
-	wantRevokedKeys int // number of API keys that the erasure is expected to revoke
-	certificates    map[string]bool
-	auditEvents     []string // recorded audit events, as "OP PHASE ACTION"
-	deletedAtIndex  uint64   // Raft index at which the tenant was deleted from the replicated state
+	wantRevokedAPIKeyCount   int // number of API keys that the erasure is expected to revoke
+	seenErasureCertificates  map[string]bool
+	auditEvents              []string // recorded audit events, as "OP PHASE ACTION"
+	tenantDeletedAtRaftIndex uint64   // Raft index at which the tenant was deleted from the replicated state
 }
 
 // fault is a failure that is injected at an operation.
@@ -63,24 +63,24 @@ var errSim = errors.New("simulated failure")
 // simNode is a simulated node. Its disk and worker survive a crash; its erasure Agent and Driver are recreated.
 type simNode struct {
 	*sim
-	id      string
-	down    bool // the node is down and takes no part in the simulation
-	crashed bool // the node has crashed and restarts at the end of its turn in the simulation round
-	agent   *Agent
-	driver  *Driver
+	id            string
+	down          bool // the node is down and takes no part in the simulation
+	crashed       bool // the node has crashed and restarts at the end of its turn in the simulation round
+	erasureAgent  *Agent
+	erasureDriver *Driver
 
-	hasShare, hasFiles, hasWorker bool // whether the node still has the tenant's key share, files and worker process
-	shareID                       []byte
-	tombstones                    map[string]bool
-	hasUncommittedReceipts        bool   // the node has usage receipts that are not in the cluster's ledger yet
-	unreadableJournal             bool   // the node has a usage journal that no worker can decrypt
-	filesErased                   bool   // EraseFiles has run
-	purgedAtIndex                 uint64 // Raft index at the last rewrite of the Raft log and snapshots
+	hasKeyShare, hasTenantFiles, hasWorker bool // whether the node still has the tenant's key share, files and worker process
+	keyShareID                             []byte
+	destroyedShareIDs                      map[string]bool
+	hasUncommittedReceipts                 bool   // the node has usage receipts that are not in the cluster's ledger yet
+	hasUndecryptableUsageJournal           bool   // the node has a usage journal that no worker can decrypt
+	filesErased                            bool   // EraseFiles has run
+	snapshotsPurgedAtRaftIndex             uint64 // Raft index at the last rewrite of the Raft log and snapshots
 }
 
 const tenantName = bulkhead.TenantID("acme")
 
-func shareID() []byte { s := sha256.Sum256([]byte("share")); return s[:] }
+func sampleKeyShareID() []byte { s := sha256.Sum256([]byte("share")); return s[:] }
 
 // newSim returns a cluster with the given number of nodes and the tenant "acme" running on node n1.
 func newSim(t testing.TB, nodes int) *sim {
@@ -90,9 +90,9 @@ func newSim(t testing.TB, nodes int) *sim {
 	s.mustApply(&command.CreateKey{Key: command.Key{
 		ID: "key_1", Hash: hash[:], Display: "bh_...abcd", Tenant: tenantName, Project: "chat", Env: "prod", Account: "bot",
 	}})
-	s.wantRevokedKeys = 1
+	s.wantRevokedAPIKeyCount = 1
 	s.mustApply(&command.Assign{Moves: []command.Move{{Tenant: tenantName, To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "disk-n1"}}}}})
-	s.mustApply(&command.SetDataKey{Tenant: tenantName, Wrapped: []byte("wrapped"), ShareID: shareID()})
+	s.mustApply(&command.SetDataKey{Tenant: tenantName, Wrapped: []byte("wrapped"), ShareID: sampleKeyShareID()})
 	s.mustApply(&command.BeginEpoch{Tenant: tenantName, Node: "n1", PublicKey: make([]byte, 32)})
 	s.nodes[0].hasWorker, s.nodes[0].hasUncommittedReceipts = true, true
 	return s
@@ -102,13 +102,13 @@ func newSim(t testing.TB, nodes int) *sim {
 func newEmptySim(t testing.TB, nodes int) *sim {
 	s := &sim{
 		t: t, state: state.New(), now: time.UnixMilli(1_700_000_000_000), faultsByOp: map[int]fault{}, hooksBeforeOp: map[int]func(){},
-		certificates: map[string]bool{},
+		seenErasureCertificates: map[string]bool{},
 	}
 	skey, vkey, err := note.GenerateKey(strings.NewReader(strings.Repeat("seed", 64)), "bank/erasure")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.verifierKey = vkey
+	s.certificateVerifierKey = vkey
 	if s.signer, err = note.NewSigner(skey); err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func newEmptySim(t testing.TB, nodes int) *sim {
 	for _, n := range s.nodes[1:] {
 		s.join(n.id)
 	}
-	s.actsAsLeader = func(n *simNode) bool { return s.nodes[s.leaderIndex] == n }
+	s.actsAsLeader = func(n *simNode) bool { return s.nodes[s.leaderNodeIndex] == n }
 	return s
 }
 
@@ -140,7 +140,7 @@ func tenantObjects() []manifest.Object {
 }
 
 func (s *sim) addNode(id string) *simNode {
-	n := &simNode{sim: s, id: id, hasShare: true, hasFiles: true, shareID: shareID(), tombstones: map[string]bool{}}
+	n := &simNode{sim: s, id: id, hasKeyShare: true, hasTenantFiles: true, keyShareID: sampleKeyShareID(), destroyedShareIDs: map[string]bool{}}
 	n.start()
 	s.nodes = append(s.nodes, n)
 	return n
@@ -159,14 +159,14 @@ func (s *sim) join(id string) {
 // start creates a new erasure Agent and Driver for the node, as a restarted process would.
 func (n *simNode) start() {
 	var err error
-	watch := noWatch{}
-	n.agent, err = NewAgent(AgentConfig{
+	watch := noopWatcher{}
+	n.erasureAgent, err = NewAgent(AgentConfig{
 		Node: n.id, Cluster: n, Watch: watch, Shares: n, Tenants: n, Snapshots: n, Audit: n, Now: n.clock,
 	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.driver, err = NewDriver(DriverConfig{
+	n.erasureDriver, err = NewDriver(DriverConfig{
 		Node: n.id, Name: "bank", Cluster: n, Watch: watch, Leadership: n, Shares: n, Signer: n.signer, Now: n.clock, Audit: n,
 	})
 	if err != nil {
@@ -175,9 +175,9 @@ func (n *simNode) start() {
 	n.crashed = false
 }
 
-type noWatch struct{}
+type noopWatcher struct{}
 
-func (noWatch) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+func (noopWatcher) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 func (s *sim) clock() time.Time {
 	s.mu.Lock()
@@ -200,15 +200,15 @@ func (s *sim) apply(cmd command.Command) (any, error) {
 	_, wasThere := s.state.View().Tenant(tenantName)
 	result, err := s.state.Apply(s.raftIndex, env)
 	if _, there := s.state.View().Tenant(tenantName); wasThere && !there {
-		s.deletedAtIndex = s.raftIndex
+		s.tenantDeletedAtRaftIndex = s.raftIndex
 		for _, n := range s.nodes {
-			if !n.down && n.hasShare {
+			if !n.down && n.hasKeyShare {
 				s.t.Errorf("the tenant was deleted from the state while %s has its share", n.id)
 			}
 		}
 	}
 	if p, ok := s.state.View().Erasure(tenantName); ok && len(p.Certificate) > 0 {
-		s.certificates[string(p.Certificate)] = true
+		s.seenErasureCertificates[string(p.Certificate)] = true
 	}
 	return result, err
 }
@@ -222,8 +222,8 @@ func (s *sim) mustApply(cmd command.Command) any {
 	return r
 }
 
-// runOp runs one numbered operation of the node and applies the fault that is configured for it.
-func (n *simNode) runOp(name string, proposal command.Command, effect func() error) error {
+// runOpWithFaultInjection runs one numbered operation of the node and applies the fault that is configured for it.
+func (n *simNode) runOpWithFaultInjection(name string, proposal command.Command, effect func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.crashed {
@@ -242,7 +242,7 @@ func (n *simNode) runOp(name string, proposal command.Command, effect func() err
 		return errSim
 	case failAndApplyLater:
 		if proposal != nil {
-			n.delayedProposals = append(n.delayedProposals, proposal)
+			n.delayedRaftProposals = append(n.delayedRaftProposals, proposal)
 		}
 		return errSim
 	case crashAfter:
@@ -262,7 +262,7 @@ func (n *simNode) Propose(_ context.Context, cmd command.Command) (result any, e
 	if a, ok := cmd.(*command.AdvanceErasure); ok {
 		name += " " + a.Step + ">" + a.Next + a.Node
 	}
-	err = n.runOp(name, cmd, func() (err error) {
+	err = n.runOpWithFaultInjection(name, cmd, func() (err error) {
 		result, err = n.apply(cmd)
 		return err
 	})
@@ -277,7 +277,7 @@ func (n *simNode) Leading() bool { return !n.crashed && n.actsAsLeader(n) }
 
 // Record implements AuditRecorder.
 func (n *simNode) Record(_ context.Context, log string, e audit.Event) error {
-	return n.runOp("record "+string(e.Phase), nil, func() error {
+	return n.runOpWithFaultInjection("record "+string(e.Phase), nil, func() error {
 		n.auditEvents = append(n.auditEvents, e.Op+" "+string(e.Phase)+" "+e.Action)
 		_, err := n.apply(&command.AppendAudit{Entries: []command.AuditEntry{{Log: log, Event: e}}})
 		return err
@@ -308,13 +308,13 @@ func (n *simNode) requireDestructionAllowed(action string) {
 
 // Destroy implements Shares.
 func (n *simNode) Destroy(tenant bulkhead.TenantID, id []byte) error {
-	return n.runOp("destroy share", nil, func() error {
+	return n.runOpWithFaultInjection("destroy share", nil, func() error {
 		n.requireDestructionAllowed("destroys the share")
 		p, _ := n.state.View().Erasure(tenant)
 		if intent := p.ID + "/shred/" + n.id + " intent " + ActionErased; stepIndex(p.Step) == stepIndex(command.StepShred) && !n.hasAuditEvent(intent) {
 			n.t.Fatalf("%s: share destroyed without %q in the audit log", n.id, intent)
 		}
-		n.tombstones[string(id)], n.hasShare = true, false
+		n.destroyedShareIDs[string(id)], n.hasKeyShare = true, false
 		return nil
 	})
 }
@@ -327,13 +327,13 @@ func (s *sim) hasAuditEvent(event string) bool {
 func (n *simNode) Destroyed(_ bulkhead.TenantID, id []byte) (time.Time, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return time.Time{}, n.tombstones[string(id)]
+	return time.Time{}, n.destroyedShareIDs[string(id)]
 }
 
 // Drain implements Tenants.
 func (n *simNode) Drain(context.Context, bulkhead.TenantID) error {
-	return n.runOp("drain", nil, func() error {
-		if n.unreadableJournal {
+	return n.runOpWithFaultInjection("drain", nil, func() error {
+		if n.hasUndecryptableUsageJournal {
 			return errors.New("no worker can open the journal")
 		}
 		n.hasWorker, n.hasUncommittedReceipts = false, false
@@ -343,15 +343,15 @@ func (n *simNode) Drain(context.Context, bulkhead.TenantID) error {
 
 // EraseFiles implements Tenants.
 func (n *simNode) EraseFiles(context.Context, bulkhead.TenantID) error {
-	return n.runOp("erase files", nil, func() error {
+	return n.runOpWithFaultInjection("erase files", nil, func() error {
 		n.requireDestructionAllowed("erases files")
 		if n.hasUncommittedReceipts {
 			n.t.Fatalf("%s: files erased with uncommitted receipts", n.id)
 		}
-		if n.hasShare {
+		if n.hasKeyShare {
 			n.t.Fatalf("%s: files erased before the share", n.id)
 		}
-		n.hasFiles, n.unreadableJournal = false, false
+		n.hasTenantFiles, n.hasUndecryptableUsageJournal = false, false
 		n.hasWorker = false
 		n.filesErased = true
 		return nil
@@ -360,33 +360,33 @@ func (n *simNode) EraseFiles(context.Context, bulkhead.TenantID) error {
 
 // Purge implements Snapshots.
 func (n *simNode) Purge(context.Context) error {
-	return n.runOp("purge", nil, func() error { n.purgedAtIndex = n.state.Index(); return nil })
+	return n.runOpWithFaultInjection("purge", nil, func() error { n.snapshotsPurgedAtRaftIndex = n.state.Index(); return nil })
 }
 
-// runRound lets every node reconcile once, applies the delayed proposals and advances the clock.
-func (s *sim) runRound() {
+// runReconcileRound lets every node reconcile once, applies the delayed proposals and advances the clock.
+func (s *sim) runReconcileRound() {
 	for i, n := range s.nodes {
 		if n.down {
 			continue
 		}
-		n.agent.reconcile(context.Background())
-		n.driver.reconcile(context.Background())
+		n.erasureAgent.reconcile(context.Background())
+		n.erasureDriver.reconcile(context.Background())
 		if n.crashed {
 			n.start()
-			if s.leaderIndex == i {
-				s.leaderIndex = (s.leaderIndex + 1) % len(s.nodes)
+			if s.leaderNodeIndex == i {
+				s.leaderNodeIndex = (s.leaderNodeIndex + 1) % len(s.nodes)
 			}
 		}
 	}
-	late := s.delayedProposals
-	s.delayedProposals = nil
+	late := s.delayedRaftProposals
+	s.delayedRaftProposals = nil
 	for _, cmd := range late {
 		s.apply(cmd)
 	}
 	s.now = s.now.Add(time.Minute)
 }
 
-func (s *sim) erasure() command.Erasure {
+func (s *sim) currentErasure() command.Erasure {
 	p, _ := s.state.View().Erasure(tenantName)
 	return p
 }
@@ -396,24 +396,24 @@ func (s *sim) erasure() command.Erasure {
 func (s *sim) runUntilErased(rounds int) {
 	s.t.Helper()
 	for range rounds {
-		if p := s.erasure(); p.Step == command.StepDone {
+		if p := s.currentErasure(); p.Step == command.StepDone {
 			s.checkErasureComplete(&p)
 			return
 		} else if p.Step == command.StepExport && p.Recipient != "" {
 			sum := sha256.Sum256([]byte("archive"))
 			s.apply(&command.AdvanceErasure{Tenant: tenantName, ID: p.ID, Step: p.Step, ExportSHA256: sum[:]})
 		}
-		s.runRound()
+		s.runReconcileRound()
 	}
-	s.t.Fatalf("not done after %d rounds: %+v\n%s", rounds, s.erasure(), strings.Join(s.opNames, "\n"))
+	s.t.Fatalf("not done after %d rounds: %+v\n%s", rounds, s.currentErasure(), strings.Join(s.opNames, "\n"))
 }
 
 func (s *sim) checkErasureComplete(p *command.Erasure) {
 	s.t.Helper()
-	if len(s.certificates) != 1 {
-		s.t.Fatalf("%d certificates", len(s.certificates))
+	if len(s.seenErasureCertificates) != 1 {
+		s.t.Fatalf("%d certificates", len(s.seenErasureCertificates))
 	}
-	c, err := VerifyCertificate(p.Certificate, s.verifierKey)
+	c, err := VerifyCertificate(p.Certificate, s.certificateVerifierKey)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -421,15 +421,15 @@ func (s *sim) checkErasureComplete(p *command.Erasure) {
 	for _, w := range c.Nodes {
 		confirmations[w.Node+" "+w.Step] = true
 	}
-	if c.Share != fmt.Sprintf("%x", shareID()) || c.DataKey == "" || c.KeysRevoked != s.wantRevokedKeys || len(c.Steps) != 6 || c.Plan != p.ID {
+	if c.Share != fmt.Sprintf("%x", sampleKeyShareID()) || c.DataKey == "" || c.KeysRevoked != s.wantRevokedAPIKeyCount || len(c.Steps) != 6 || c.Plan != p.ID {
 		s.t.Errorf("certificate of %s: share %s, data key %s, %d steps, %d keys", c.Plan, c.Share, c.DataKey, len(c.Steps), c.KeysRevoked)
 	}
 	for _, n := range s.nodes {
 		if n.down {
 			continue
 		}
-		if n.hasShare || n.hasFiles || n.hasWorker || !n.tombstones[string(shareID())] || n.purgedAtIndex < s.deletedAtIndex {
-			s.t.Errorf("%s still has something: share %v, files %v, worker %v, purged at %d of %d", n.id, n.hasShare, n.hasFiles, n.hasWorker, n.purgedAtIndex, s.deletedAtIndex)
+		if n.hasKeyShare || n.hasTenantFiles || n.hasWorker || !n.destroyedShareIDs[string(sampleKeyShareID())] || n.snapshotsPurgedAtRaftIndex < s.tenantDeletedAtRaftIndex {
+			s.t.Errorf("%s still has something: share %v, files %v, worker %v, purged at %d of %d", n.id, n.hasKeyShare, n.hasTenantFiles, n.hasWorker, n.snapshotsPurgedAtRaftIndex, s.tenantDeletedAtRaftIndex)
 		}
 		if !confirmations[n.id+" "+command.StepShred] || !confirmations[n.id+" "+command.StepSnapshots] {
 			s.t.Errorf("the certificate does not name %s: %v", n.id, c.Nodes)

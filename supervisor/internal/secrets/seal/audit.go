@@ -18,7 +18,7 @@ const signedNoteAlgorithmEd25519 = 1
 // certificates. Its Ed25519 key is derived from the cluster key and name, so it is the same on every
 // node and does not have to be stored.
 func (b *Box) AuditSigner(name string) (note.Signer, error) {
-	seed, vkey, err := b.auditKey(name)
+	seed, vkey, err := b.deriveAuditSigningKey(name)
 	if err != nil {
 		return nil, err
 	}
@@ -35,13 +35,13 @@ func (b *Box) AuditSigner(name string) (note.Signer, error) {
 
 // AuditVerifier returns the public key of AuditSigner in the format that note.NewVerifier accepts.
 func (b *Box) AuditVerifier(name string) (string, error) {
-	seed, vkey, err := b.auditKey(name)
+	seed, vkey, err := b.deriveAuditSigningKey(name)
 	clear(seed)
 	return vkey, err
 }
 
-func (b *Box) auditKey(name string) (seed []byte, vkey string, err error) {
-	seed, err = hkdf.Expand(sha256.New, b.keys.Load().auditSecret, "bulkhead/audit/v1\x00"+name, ed25519.SeedSize)
+func (b *Box) deriveAuditSigningKey(name string) (seed []byte, vkey string, err error) {
+	seed, err = hkdf.Expand(sha256.New, b.keys.Load().auditSigningKeySecret, "bulkhead/audit/v1\x00"+name, ed25519.SeedSize)
 	if err != nil {
 		return nil, "", fmt.Errorf("derive audit key %q: %w", name, err)
 	}

@@ -16,12 +16,12 @@ import (
 // KeySize is the length of the cluster key and of a data key in bytes.
 const KeySize = 32
 
-// sealVersion is the first byte of an encrypted (sealed) credential, and identifies its format.
-const sealVersion = 1
+// encryptedCredentialFormatVersion is the first byte of an encrypted (sealed) credential, and identifies its format.
+const encryptedCredentialFormatVersion = 1
 
-// maxSealedSize is the maximum size of a sealed credential in bytes. Certificates and
+// maxEncryptedCredentialBytes is the maximum size of a sealed credential in bytes. Certificates and
 // service account files are the longest credentials.
-const maxSealedSize = 64 << 10
+const maxEncryptedCredentialBytes = 64 << 10
 
 // ErrOpen is returned for a ciphertext that cannot be decrypted. It was damaged,
 // belongs to another tenant, provider or cluster, or was encrypted with another key.
@@ -36,9 +36,9 @@ type Box struct {
 // keyRing holds the keys derived from the loaded cluster keys. The first entry of each list belongs to
 // the current cluster key and encrypts; the others belong to earlier keys and only decrypt.
 type keyRing struct {
-	wrappingKeys []Root            // encrypt the keys with which the tenants' data is encrypted
-	privateKeys  []hpke.PrivateKey // decrypt sealed credentials
-	auditSecret  []byte            // secret from which the audit signing keys are derived; unchanged by key rotation
+	dataKeyWrappingKeys      []Root            // encrypt the keys with which the tenants' data is encrypted
+	credentialDecryptionKeys []hpke.PrivateKey // decrypt sealed credentials
+	auditSigningKeySecret    []byte            // secret from which the audit signing keys are derived; unchanged by key rotation
 }
 
 // New returns a Box for the key material that Source.Load returned. The cluster's name is mixed into
@@ -60,17 +60,17 @@ func (b *Box) Load(key []byte) error {
 	}
 	r := new(keyRing)
 	if previous := b.keys.Load(); previous != nil {
-		r.auditSecret = previous.auditSecret
+		r.auditSigningKeySecret = previous.auditSigningKeySecret
 	}
 	for _, k := range keys {
-		audit, err := r.add(b.cluster, k)
+		audit, err := r.deriveAndAddKeys(b.cluster, k)
 		if err != nil {
 			return err
 		}
-		if r.auditSecret == nil {
-			r.auditSecret = audit
+		if r.auditSigningKeySecret == nil {
+			r.auditSigningKeySecret = audit
 		}
-		if !bytes.Equal(audit, r.auditSecret) {
+		if !bytes.Equal(audit, r.auditSigningKeySecret) {
 			return errors.New("cluster key: the new key is not a successor of the old key; create it with `bulkhead cluster rekey --next`")
 		}
 	}
@@ -78,9 +78,9 @@ func (b *Box) Load(key []byte) error {
 	return nil
 }
 
-// add derives the keys for one line of a key file and appends them to r. It returns the line's audit secret, from
+// deriveAndAddKeys derives the keys for one line of a key file and appends them to r. It returns the line's audit secret, from
 // which the keys that sign audit logs are derived.
-func (r *keyRing) add(cluster string, line []byte) (audit []byte, err error) {
+func (r *keyRing) deriveAndAddKeys(cluster string, line []byte) (audit []byte, err error) {
 	derive := func(key []byte, purpose string) (out []byte) {
 		if err == nil {
 			out, err = hkdf.Key(sha256.New, key, []byte(cluster), "bulkhead/"+purpose+"/v1", KeySize)
@@ -95,7 +95,7 @@ func (r *keyRing) add(cluster string, line []byte) (audit []byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("derive from the cluster key: %w", err)
 	}
-	root, err := newMemoryRoot(wrapping)
+	root, err := newInMemoryRootKey(wrapping)
 	if err != nil {
 		return nil, err
 	}
@@ -103,8 +103,8 @@ func (r *keyRing) add(cluster string, line []byte) (audit []byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("derive credential key: %w", err)
 	}
-	r.wrappingKeys = append(r.wrappingKeys, root)
-	r.privateKeys = append(r.privateKeys, private)
+	r.dataKeyWrappingKeys = append(r.dataKeyWrappingKeys, root)
+	r.credentialDecryptionKeys = append(r.credentialDecryptionKeys, private)
 	return audit, nil
 }
 
@@ -118,11 +118,13 @@ func (b *Box) NextKeyFile(current []byte) ([]byte, error) {
 	}
 	key := make([]byte, KeySize)
 	rand.Read(key)
-	return fmt.Appendf(nil, "%x%x\n%x\n", key, b.keys.Load().auditSecret, keys[0]), nil
+	return fmt.Appendf(nil, "%x%x\n%x\n", key, b.keys.Load().auditSigningKeySecret, keys[0]), nil
 }
 
 // PublicKey returns the public key for Seal.
-func (b *Box) PublicKey() []byte { return b.keys.Load().privateKeys[0].PublicKey().Bytes() }
+func (b *Box) PublicKey() []byte {
+	return b.keys.Load().credentialDecryptionKeys[0].PublicKey().Bytes()
+}
 
 // Open decrypts the result of Seal for this Box's public key. It fails with ErrOpen
 // unless context is the one used for sealing.
@@ -133,8 +135,8 @@ func (b *Box) Open(context string, sealed []byte) ([]byte, error) {
 
 // open is like Open but also returns the index of the key that decrypted sealed; 0 is the current key.
 func (b *Box) open(context string, sealed []byte) (plain []byte, keyIndex int, err error) {
-	if len(sealed) > 0 && len(sealed) <= maxSealedSize && sealed[0] == sealVersion {
-		for i, private := range b.keys.Load().privateKeys {
+	if len(sealed) > 0 && len(sealed) <= maxEncryptedCredentialBytes && sealed[0] == encryptedCredentialFormatVersion {
+		for i, private := range b.keys.Load().credentialDecryptionKeys {
 			if plain, err := hpke.Open(private, hpke.HKDFSHA256(), hpke.AES256GCM(), hpkeInfo(context), sealed[1:]); err == nil {
 				return plain, i, nil
 			}
@@ -170,10 +172,10 @@ func Seal(pub []byte, context string, plain []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("seal %s: %w", context, err)
 	}
-	if len(sealed) >= maxSealedSize {
-		return nil, fmt.Errorf("seal %s: %d bytes exceed the limit of %d", context, len(sealed)+1, maxSealedSize)
+	if len(sealed) >= maxEncryptedCredentialBytes {
+		return nil, fmt.Errorf("seal %s: %d bytes exceed the limit of %d", context, len(sealed)+1, maxEncryptedCredentialBytes)
 	}
-	return append([]byte{sealVersion}, sealed...), nil
+	return append([]byte{encryptedCredentialFormatVersion}, sealed...), nil
 }
 
 // CredentialContext returns the context string that binds the encryption (see Seal) of a provider's credential to

@@ -30,7 +30,7 @@ func ShareID(share []byte) []byte {
 // NewDataKey returns a new key for encrypting a tenant's data, and its wrapped (encrypted) form for the replicated
 // state. Unwrapping needs both the cluster key and the key share.
 func (b *Box) NewDataKey(ctx context.Context, tenant bulkhead.TenantID, share []byte) (key, wrapped []byte, err error) {
-	innerCipher, aad, err := b.shareCipher(tenant, share)
+	innerCipher, aad, err := b.cipherFromKeyShare(tenant, share)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -38,7 +38,7 @@ func (b *Box) NewDataKey(ctx context.Context, tenant bulkhead.TenantID, share []
 	rand.Read(key)
 	inner, err := innerCipher.Encrypt(ctx, key, aad)
 	if err == nil {
-		wrapped, err = b.keys.Load().wrappingKeys[0].Encrypt(ctx, inner, aad)
+		wrapped, err = b.keys.Load().dataKeyWrappingKeys[0].Encrypt(ctx, inner, aad)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("wrap data key of %s: %w", tenant, err)
@@ -48,7 +48,7 @@ func (b *Box) NewDataKey(ctx context.Context, tenant bulkhead.TenantID, share []
 
 // UnwrapDataKey returns a tenant's data key from its wrapped form.
 func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapped, share []byte) ([]byte, error) {
-	innerCipher, aad, err := b.shareCipher(tenant, share)
+	innerCipher, aad, err := b.cipherFromKeyShare(tenant, share)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (b *Box) UnwrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 // decryptWithClusterKey removes the outer of the two encryptions of a tenant's data key; the inner one uses the
 // tenant's key share. It also returns the index of the cluster key that succeeded; 0 is the current key.
 func (b *Box) decryptWithClusterKey(ctx context.Context, wrapped, aad []byte) (inner []byte, keyIndex int, err error) {
-	for i, root := range b.keys.Load().wrappingKeys {
+	for i, root := range b.keys.Load().dataKeyWrappingKeys {
 		if inner, err = root.Decrypt(ctx, wrapped, aad); err == nil {
 			return inner, i, nil
 		}
@@ -85,7 +85,7 @@ func (b *Box) RewrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapp
 	if err != nil || keyIndex == 0 {
 		return nil, err
 	}
-	return b.keys.Load().wrappingKeys[0].Encrypt(ctx, inner, aad)
+	return b.keys.Load().dataKeyWrappingKeys[0].Encrypt(ctx, inner, aad)
 }
 
 // dataKeyAAD returns the additional authenticated data for both encryptions of a data key. The encoding is
@@ -95,10 +95,10 @@ func (b *Box) dataKeyAAD(tenant bulkhead.TenantID, shareID []byte) []byte {
 	return append(aad, b.cluster...)
 }
 
-// shareCipher returns the cipher derived from a key share, and the additional authenticated data for
+// cipherFromKeyShare returns the cipher derived from a key share, and the additional authenticated data for
 // both encryptions of the data key. The encryptions are nested instead of using one combined key,
 // because a Root never reveals its key.
-func (b *Box) shareCipher(tenant bulkhead.TenantID, share []byte) (innerCipher *memoryRoot, aad []byte, err error) {
+func (b *Box) cipherFromKeyShare(tenant bulkhead.TenantID, share []byte) (innerCipher *inMemoryRootKey, aad []byte, err error) {
 	if !bulkhead.ValidName(string(tenant)) {
 		return nil, nil, fmt.Errorf("data key: invalid tenant name %q", tenant)
 	}
@@ -110,7 +110,7 @@ func (b *Box) shareCipher(tenant bulkhead.TenantID, share []byte) (innerCipher *
 		return nil, nil, fmt.Errorf("derive key of the share: %w", err)
 	}
 	defer clear(key)
-	if innerCipher, err = newMemoryRoot(key); err != nil {
+	if innerCipher, err = newInMemoryRootKey(key); err != nil {
 		return nil, nil, err
 	}
 	return innerCipher, b.dataKeyAAD(tenant, ShareID(share)), nil

@@ -56,24 +56,24 @@ func TestDataKeyDecryptsOnlyWithMatchingTenantClusterKeyAndKeyShare(t *testing.T
 
 // A tenant's data key is encrypted twice: with the tenant's key share and then with the cluster key. An attacker
 // with a Raft snapshot and the cluster key can remove only the outer encryption.
-func TestClusterKeyWithoutShareDoesNotRevealDataKey(t *testing.T) {
+func TestClusterKeyAloneCannotDecryptTenantDataKey(t *testing.T) {
 	box1, share := testBox(t, "one", 1), NewShare()
 	key, wrapped, err := box1.NewDataKey(t.Context(), "acme", share)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, aad, err := box1.shareCipher("acme", share)
+	_, aad, err := box1.cipherFromKeyShare("acme", share)
 	if err != nil {
 		t.Fatal(err)
 	}
-	inner, err := box1.keys.Load().wrappingKeys[0].Decrypt(t.Context(), wrapped, aad)
+	inner, err := box1.keys.Load().dataKeyWrappingKeys[0].Decrypt(t.Context(), wrapped, aad)
 	if err != nil {
 		t.Fatalf("remove the outer encryption: %v", err)
 	}
 	if bytes.Contains(inner, key) || bytes.Contains(inner, share) {
 		t.Fatal("the data key or the share is protected only by the cluster key")
 	}
-	if _, err := box1.keys.Load().wrappingKeys[0].Decrypt(t.Context(), inner, aad); !errors.Is(err, ErrOpen) {
+	if _, err := box1.keys.Load().dataKeyWrappingKeys[0].Decrypt(t.Context(), inner, aad); !errors.Is(err, ErrOpen) {
 		t.Fatalf("the cluster key decrypts the inner layer: %v", err)
 	}
 }

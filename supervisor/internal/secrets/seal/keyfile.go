@@ -35,7 +35,7 @@ func (s Source) Load() ([]byte, error) {
 	case s.File != "" && s.Credential != "":
 		return nil, errors.New("cluster key: both a file and a credential are configured")
 	case s.Credential != "":
-		return loadCredential(s.Credential)
+		return loadSystemdCredential(s.Credential)
 	case s.File != "":
 		return s.loadFile()
 	}
@@ -57,10 +57,10 @@ func (s Source) loadFile() ([]byte, error) {
 	return key, nil
 }
 
-// loadCredential reads a credential from the directory that systemd provides. systemd
+// loadSystemdCredential reads a credential from the directory that systemd provides. systemd
 // may grant access by an ACL, which appears as group permissions, so only permissions
 // for others are refused.
-func loadCredential(name string) ([]byte, error) {
+func loadSystemdCredential(name string) ([]byte, error) {
 	dir := os.Getenv("CREDENTIALS_DIRECTORY")
 	if dir == "" {
 		return nil, fmt.Errorf("cluster key credential %s: CREDENTIALS_DIRECTORY is not set; is this a systemd service?", name)

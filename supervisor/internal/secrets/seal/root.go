@@ -17,14 +17,14 @@ type Root interface {
 	Decrypt(ctx context.Context, sealed, aad []byte) ([]byte, error)
 }
 
-// ciphertextFormatVersion is the first byte of every ciphertext of a memoryRoot. It identifies the algorithm.
+// ciphertextFormatVersion is the first byte of every ciphertext of a inMemoryRootKey. It identifies the algorithm.
 const ciphertextFormatVersion = 1
 
-// memoryRoot implements Root with a key in memory. Random 96-bit nonces are safe for 2^32
+// inMemoryRootKey implements Root with a key in memory. Random 96-bit nonces are safe for 2^32
 // encryptions, and a cluster needs one per tenant.
-type memoryRoot struct{ aead cipher.AEAD }
+type inMemoryRootKey struct{ aead cipher.AEAD }
 
-func newMemoryRoot(key []byte) (*memoryRoot, error) {
+func newInMemoryRootKey(key []byte) (*inMemoryRootKey, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, fmt.Errorf("wrapping key: %w", err)
@@ -33,14 +33,14 @@ func newMemoryRoot(key []byte) (*memoryRoot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wrapping key: %w", err)
 	}
-	return &memoryRoot{aead}, nil
+	return &inMemoryRootKey{aead}, nil
 }
 
-func (r *memoryRoot) Encrypt(_ context.Context, plain, aad []byte) ([]byte, error) {
+func (r *inMemoryRootKey) Encrypt(_ context.Context, plain, aad []byte) ([]byte, error) {
 	return r.aead.Seal([]byte{ciphertextFormatVersion}, nil, plain, aad), nil
 }
 
-func (r *memoryRoot) Decrypt(_ context.Context, sealed, aad []byte) ([]byte, error) {
+func (r *inMemoryRootKey) Decrypt(_ context.Context, sealed, aad []byte) ([]byte, error) {
 	if len(sealed) == 0 || sealed[0] != ciphertextFormatVersion {
 		return nil, fmt.Errorf("%w: unknown version", ErrOpen)
 	}

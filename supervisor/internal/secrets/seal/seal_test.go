@@ -66,17 +66,17 @@ func TestCredentialDecryptsOnlyForItsTenantProviderAndCluster(t *testing.T) {
 	}
 }
 
-func TestSealRejectsInvalidPublicKeyAndOversizedValue(t *testing.T) {
+func TestEncryptionRejectsInvalidPublicKeyAndOversizedValue(t *testing.T) {
 	box1 := testBox(t, "one", 1)
 	if _, err := Seal([]byte("short"), "credential/acme/main", nil); err == nil {
 		t.Error("sealed to an invalid public key")
 	}
-	if _, err := Seal(box1.PublicKey(), "credential/acme/main", make([]byte, maxSealedSize)); err == nil {
+	if _, err := Seal(box1.PublicKey(), "credential/acme/main", make([]byte, maxEncryptedCredentialBytes)); err == nil {
 		t.Error("sealed a value that is too large for Open")
 	}
 }
 
-func TestWeakKeysAreRefused(t *testing.T) {
+func TestClusterKeyOfWrongLengthOrOneRepeatedByteIsRejected(t *testing.T) {
 	for name, key := range map[string][]byte{
 		"none": nil, "empty": {}, "short": testKey(1)[:31], "long": append(testKey(1), 1),
 		"zero": make([]byte, KeySize), "repeated": bytes.Repeat([]byte{'x'}, KeySize),
@@ -144,7 +144,7 @@ func TestKeyFileMayBeSymlinkToRegularFile(t *testing.T) {
 	}
 }
 
-func TestConcurrentLoadsCreateOneKeyFile(t *testing.T) {
+func TestConcurrentLoadsOfMissingKeyFileCreateOnlyOneKey(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "key")
 	source := Source{File: path, Create: true}
 	keys := make([][]byte, 8)

@@ -10,10 +10,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-// forEachFailure runs fn with a failure injected at each successive disk operation, until fn reports that
+// forEachInjectedDiskFailure runs fn with a failure injected at each successive disk operation, until fn reports that
 // the failure was not reached. It does so for transient and permanent failures, with and without torn
 // writes. prepare sets up the directory before each run.
-func forEachFailure(t *testing.T, fn func(t *testing.T, m *memDirectory) (done bool), prepare func(m *memDirectory)) {
+func forEachInjectedDiskFailure(t *testing.T, fn func(t *testing.T, m *memDirectory) (done bool), prepare func(m *memDirectory)) {
 	t.Helper()
 	for variant := range 4 {
 		for at := 1; ; at++ {
@@ -70,10 +70,10 @@ func requireDestroyed(t *testing.T, m *memDirectory, s *Store, id, share []byte)
 	}
 }
 
-func TestPutIsAtomicAcrossCrashes(t *testing.T) {
+func TestStoringKeyShareIsAtomicAcrossCrashes(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
-	forEachFailure(t, func(t *testing.T, m *memDirectory) bool {
+	forEachInjectedDiskFailure(t, func(t *testing.T, m *memDirectory) bool {
 		s, err := newStore(m, time.Now, nil)
 		stored := false
 		if err == nil {
@@ -114,10 +114,10 @@ func TestPutIsAtomicAcrossCrashes(t *testing.T) {
 	}, func(*memDirectory) {})
 }
 
-func TestDestroyRemovesLeftoversOfFailedPut(t *testing.T) {
+func TestDestroyingKeyShareRemovesFilesLeftByFailedWrite(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
-	forEachFailure(t, func(t *testing.T, m *memDirectory) bool {
+	forEachInjectedDiskFailure(t, func(t *testing.T, m *memDirectory) bool {
 		s, err := newStore(m, time.Now, nil)
 		if err == nil {
 			err = s.Put("acme", id, share)
@@ -144,8 +144,8 @@ func TestDestroyRemovesLeftoversOfFailedPut(t *testing.T) {
 func TestDamagedKeyShareFileCanBeRepairedAfterCrashAtAnyStep(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
-	k, _ := newShareKey("acme", id)
-	forEachFailure(t, func(t *testing.T, m *memDirectory) bool {
+	k, _ := newTenantShareID("acme", id)
+	forEachInjectedDiskFailure(t, func(t *testing.T, m *memDirectory) bool {
 		s, err := newStore(m, time.Now, nil)
 		if err == nil {
 			err = s.Put("acme", id, share)
@@ -178,7 +178,7 @@ func TestDamagedKeyShareFileCanBeRepairedAfterCrashAtAnyStep(t *testing.T) {
 func TestKeyShareDestructionCanBeCompletedAfterCrashAtAnyStep(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
-	forEachFailure(t, func(t *testing.T, m *memDirectory) bool {
+	forEachInjectedDiskFailure(t, func(t *testing.T, m *memDirectory) bool {
 		s, err := newStore(m, time.Now, nil)
 		if err == nil {
 			err = s.Destroy("acme", id)

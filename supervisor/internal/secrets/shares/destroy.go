@@ -17,7 +17,7 @@ import (
 // crash. A share that is not on this node also gets a tombstone, so that it cannot arrive later from a peer or a
 // backup (escrow) file.
 func (s *Store) Destroy(tenant bulkhead.TenantID, id []byte) error {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (s *Store) Destroy(tenant bulkhead.TenantID, id []byte) error {
 }
 
 // writeTombstone durably stores the tombstone of a key share, a file that records that the share was destroyed.
-func (s *Store) writeTombstone(k shareKey) error {
+func (s *Store) writeTombstone(k tenantShareID) error {
 	if _, destroyed := s.tombstones[k]; destroyed {
 		return s.dir.Sync()
 	}
@@ -49,7 +49,7 @@ func (s *Store) writeTombstone(k shareKey) error {
 // Forget deletes a key share like Destroy, but without leaving a record of the destruction (a tombstone). It is for
 // shares that were never used.
 func (s *Store) Forget(tenant bulkhead.TenantID, id []byte) error {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s *Store) Forget(tenant bulkhead.TenantID, id []byte) error {
 }
 
 // erase deletes a key share from memory and disk.
-func (s *Store) erase(k shareKey) error {
+func (s *Store) erase(k tenantShareID) error {
 	if share := s.shares[k]; share != nil {
 		clear(share)
 		s.shares[k] = nil
@@ -82,9 +82,9 @@ func (s *Store) erase(k shareKey) error {
 // overwriteAndDeleteFile overwrites a file in place and deletes it. It returns nil if the file does not
 // exist. It writes random bytes first, which disks cannot compress or deduplicate.
 func (s *Store) overwriteAndDeleteFile(name string) error {
-	noise := make([]byte, fileSize)
+	noise := make([]byte, shareFileBytes)
 	rand.Read(noise)
-	for _, b := range [][]byte{noise, make([]byte, fileSize)} {
+	for _, b := range [][]byte{noise, make([]byte, shareFileBytes)} {
 		err := s.dir.Overwrite(name, b)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -99,7 +99,7 @@ func (s *Store) overwriteAndDeleteFile(name string) error {
 // Destroyed reports whether this node has a tombstone for the key share, and when the destruction began. The time
 // is zero if the tombstone is damaged.
 func (s *Store) Destroyed(tenant bulkhead.TenantID, id []byte) (time.Time, bool) {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return time.Time{}, false
 	}

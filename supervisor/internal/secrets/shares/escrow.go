@@ -21,9 +21,9 @@ import (
 // escrowFormat is the value of Escrow.Format.
 const escrowFormat = "bulkhead-key-shares-v1"
 
-// maxEscrowSize is the maximum size of a decrypted backup of key shares (an escrow file) in bytes. 100,000 tenants
+// maxEscrowFileBytes is the maximum size of a decrypted backup of key shares (an escrow file) in bytes. 100,000 tenants
 // need far less.
-const maxEscrowSize = 64 << 20
+const maxEscrowFileBytes = 64 << 20
 
 // Escrow is the decrypted content of an escrow file, which is an offline backup of all tenants' key shares.
 // Together with a Raft snapshot and the cluster key, the file is a complete backup.
@@ -66,7 +66,7 @@ func ParseRecipient(s string) (age.Recipient, error) {
 // recipient, and the number n of shares in it. It fails if a share is unavailable, since an incomplete backup would
 // be noticed too late.
 func (r *Ring) Save(ctx context.Context, recipient age.Recipient) (file []byte, n int, err error) {
-	x := r.exchange
+	x := r.shareExchange
 	all := Escrow{Format: escrowFormat, Node: x.cfg.Node, SavedAt: time.Now().UTC().Truncate(time.Second)}
 	defer all.Wipe()
 	view := x.cfg.Cluster.State().View()
@@ -110,13 +110,13 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decrypt key shares: %w", err)
 	}
-	raw, err := io.ReadAll(io.LimitReader(plain, maxEscrowSize+1))
+	raw, err := io.ReadAll(io.LimitReader(plain, maxEscrowFileBytes+1))
 	defer clear(raw)
 	if err != nil {
 		return nil, fmt.Errorf("decrypt key shares: %w", err)
 	}
-	if len(raw) > maxEscrowSize {
-		return nil, fmt.Errorf("key shares: more than %d bytes", maxEscrowSize)
+	if len(raw) > maxEscrowFileBytes {
+		return nil, fmt.Errorf("key shares: more than %d bytes", maxEscrowFileBytes)
 	}
 	var all Escrow
 	if err := json.Unmarshal(raw, &all); err != nil || all.Format != escrowFormat {
@@ -124,7 +124,7 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 		return nil, errors.New("key shares: the file was not written by `bulkhead cluster shares save`")
 	}
 	for _, e := range all.Shares {
-		k, err := newShareKey(e.Tenant, e.ID)
+		k, err := newTenantShareID(e.Tenant, e.ID)
 		if err == nil {
 			err = k.verifyShare(e.Share)
 		}
@@ -136,9 +136,9 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	return &all, nil
 }
 
-// sharesPerBatch is the number of key shares that are encrypted together when a backup is restored. It keeps a
+// keySharesPerRestoreBatch is the number of key shares that are encrypted together when a backup is restored. It keeps a
 // batch within the size limit of seal.Seal.
-const sharesPerBatch = 200
+const keySharesPerRestoreBatch = 200
 
 // RestoreContext is the encryption context for the batches of key shares that are sent to the cluster when a backup
 // is restored; see seal.Seal.
@@ -146,7 +146,7 @@ const RestoreContext = "key-shares/restore"
 
 // Seal returns the key shares in batches for Ring.Restore, each encrypted to the cluster's public key.
 func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
-	for batch := range slices.Chunk(e.Shares, sharesPerBatch) {
+	for batch := range slices.Chunk(e.Shares, keySharesPerRestoreBatch) {
 		plain, err := json.Marshal(batch)
 		if err != nil {
 			return nil, fmt.Errorf("encode key shares: %w", err)
@@ -172,7 +172,7 @@ type Restored struct {
 // Shares that were destroyed, according to the replicated state or to a member, are refused without affecting the
 // others. If Restore returns an error, it has stored nothing.
 func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
-	plain, err := r.box.Open(RestoreContext, sealed)
+	plain, err := r.clusterKeyBox.Open(RestoreContext, sealed)
 	if err != nil {
 		return nil, bulkhead.NewError(bulkhead.CodeSealedInvalid, "The key shares are not sealed to this cluster.").WithCause(err)
 	}
@@ -184,9 +184,9 @@ func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	out := make([]Restored, 0, len(batch))
 	for _, e := range batch {
 		done := Restored{Tenant: e.Tenant, ID: hex.EncodeToString(e.ID)}
-		if err := r.exchange.restoreShare(ctx, e); err != nil {
+		if err := r.shareExchange.restoreShare(ctx, e); err != nil {
 			done.Error = bulkhead.AsError(err).Message
-			r.exchange.cfg.Log.Warn("a key share was not restored", zap.String("tenant", string(e.Tenant)), zap.Error(err))
+			r.shareExchange.cfg.Log.Warn("a key share was not restored", zap.String("tenant", string(e.Tenant)), zap.Error(err))
 		}
 		clear(e.Share)
 		out = append(out, done)
@@ -197,7 +197,7 @@ func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 // restoreShare replicates one key share. It first asks the other cluster members whether they have destroyed the
 // share, in which case it is not sent to any of them.
 func (x *Exchange) restoreShare(ctx context.Context, e Entry) error {
-	k, err := newShareKey(e.Tenant, e.ID)
+	k, err := newTenantShareID(e.Tenant, e.ID)
 	if err == nil {
 		err = k.verifyShare(e.Share)
 	}
@@ -209,7 +209,7 @@ func (x *Exchange) restoreShare(ctx context.Context, e Entry) error {
 		share, err := x.fetchShare(ctx, e.Tenant, e.ID)
 		clear(share)
 		if isDestroyedError(err) {
-			return destroyedError(err)
+			return keyShareDestroyedError(err)
 		}
 	}
 	err = x.Replicate(ctx, e.Tenant, e.ID, e.Share)

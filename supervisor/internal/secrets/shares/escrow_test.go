@@ -45,16 +45,16 @@ func newAgeIdentity(t *testing.T) (*age.X25519Identity, age.Recipient) {
 	return id, r
 }
 
-// restoreAll restores a backup of key shares (an escrow file) as the CLI does. It returns each tenant's error
+// restoreKeyShareBackup restores a backup of key shares (an escrow file) as the CLI does. It returns each tenant's error
 // message, or "".
-func restoreAll(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulkhead.TenantID]string {
+func restoreKeyShareBackup(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulkhead.TenantID]string {
 	t.Helper()
 	all, err := ReadEscrow(bytes.NewReader(file), id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer all.Wipe()
-	batches, err := all.Seal(n.cluster.box.PublicKey())
+	batches, err := all.Seal(n.cluster.clusterKeyBox.PublicKey())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func restoreAll(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulk
 				t.Fatal("a share is uploaded in clear")
 			}
 		}
-		done, err := n.ring.Restore(t.Context(), b)
+		done, err := n.dataKeyRing.Restore(t.Context(), b)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,28 +86,28 @@ func TestBackupRestoresLostKeySharesButNotDestroyedOnes(t *testing.T) {
 		key, globex := n1.createDataKey("globex")
 		time.Sleep(time.Second)
 		id, recipient := newAgeIdentity(t)
-		file, n, err := w.nodes["n2"].ring.Save(t.Context(), recipient)
+		file, n, err := w.nodes["n2"].dataKeyRing.Save(t.Context(), recipient)
 		if err != nil || n != 2 {
 			t.Fatalf("saved %d: %v", n, err)
 		}
-		share, _ := n1.store.Get("acme", acme)
+		share, _ := n1.keyShareStore.Get("acme", acme)
 		if bytes.Contains(file, share) {
 			t.Fatal("the file holds a share in clear")
 		}
 		w.markForDestruction("acme")
-		w.shred("acme")
+		w.destroyKeyShareOnAllNodes("acme")
 		for _, n := range w.nodes { // all disks of the cluster are lost
-			if err := n.store.Forget("globex", globex); err != nil {
+			if err := n.keyShareStore.Forget("globex", globex); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if _, err := w.nodes["n3"].unwrapDataKey("globex"); errorCode(err) != "share_unreachable" {
 			t.Fatalf("lost: %v", err)
 		}
-		if _, _, err := n1.ring.Save(t.Context(), recipient); err == nil || !strings.Contains(err.Error(), "globex") {
+		if _, _, err := n1.dataKeyRing.Save(t.Context(), recipient); err == nil || !strings.Contains(err.Error(), "globex") {
 			t.Fatalf("Save with an unavailable share: %v", err)
 		}
-		got := restoreAll(t, n1, file, id)
+		got := restoreKeyShareBackup(t, n1, file, id)
 		if got["globex"] != "" || got["acme"] == "" || len(got) != 2 {
 			t.Fatalf("restored: %v", got)
 		}
@@ -132,20 +132,20 @@ func TestRestoringKeyShareFromBackupFailsIfAnotherNodeDestroyedIt(t *testing.T) 
 		_, acme := n1.createDataKey("acme")
 		time.Sleep(time.Second)
 		id, recipient := newAgeIdentity(t)
-		file, _, err := n1.ring.Save(t.Context(), recipient)
+		file, _, err := n1.dataKeyRing.Save(t.Context(), recipient)
 		if err != nil {
 			t.Fatal(err)
 		}
-		share, _ := n1.store.Get("acme", acme)
-		if err := w.nodes["n3"].store.Destroy("acme", acme); err != nil {
+		share, _ := n1.keyShareStore.Get("acme", acme)
+		if err := w.nodes["n3"].keyShareStore.Destroy("acme", acme); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range []string{"n1", "n2"} {
-			if err := w.nodes[n].store.Forget("acme", acme); err != nil {
+			if err := w.nodes[n].keyShareStore.Forget("acme", acme); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if got := restoreAll(t, n1, file, id); got["acme"] == "" {
+		if got := restoreKeyShareBackup(t, n1, file, id); got["acme"] == "" {
 			t.Fatal("restored")
 		}
 		for _, n := range w.nodes {
@@ -156,7 +156,7 @@ func TestRestoringKeyShareFromBackupFailsIfAnotherNodeDestroyedIt(t *testing.T) 
 	})
 }
 
-func TestInvalidEscrowFilesAndRecipientsAreRejected(t *testing.T) {
+func TestInvalidKeyShareBackupFilesAndEncryptionRecipientsAreRejected(t *testing.T) {
 	id, recipient := newAgeIdentity(t)
 	stranger, _ := newAgeIdentity(t)
 	encrypt := func(plain string) []byte {
@@ -197,7 +197,7 @@ func TestLargeKeyShareBackupIsRestoredInBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	var all Escrow
-	for range 2*sharesPerBatch + 1 {
+	for range 2*keySharesPerRestoreBatch + 1 {
 		share := seal.NewShare()
 		all.Shares = append(all.Shares, Entry{bulkhead.TenantID(strings.Repeat("t", 63)), seal.ShareID(share), share})
 	}

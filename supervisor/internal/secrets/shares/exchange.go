@@ -50,13 +50,13 @@ type Config struct {
 type Exchange struct {
 	cfg Config
 
-	mu     sync.Mutex
-	closed bool
-	tasks  sync.WaitGroup
-	ctx    context.Context // context of the background tasks; canceled by Close
-	stop   context.CancelFunc
+	mu              sync.Mutex
+	closed          bool
+	backgroundTasks sync.WaitGroup
+	ctx             context.Context // context of the background tasks; canceled by Close
+	stop            context.CancelFunc
 	// Tenants that should have an intact key share on this node but do not; nil before Run's first check.
-	missingShares map[bulkhead.TenantID]struct{}
+	tenantsMissingKeyShare map[bulkhead.TenantID]struct{}
 }
 
 // NewExchange returns an Exchange. The caller must call Register, so that other cluster members can reach this
@@ -82,7 +82,7 @@ func (x *Exchange) Close() {
 	x.closed = true
 	x.mu.Unlock()
 	x.stop()
-	x.tasks.Wait()
+	x.backgroundTasks.Wait()
 }
 
 // runInBackground runs f in a goroutine with a context that Close cancels. It returns false without
@@ -91,7 +91,7 @@ func (x *Exchange) runInBackground(f func(ctx context.Context)) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !x.closed {
-		x.tasks.Go(func() { f(x.ctx) })
+		x.backgroundTasks.Go(func() { f(x.ctx) })
 	}
 	return !x.closed
 }
@@ -102,17 +102,17 @@ var errClosed = errors.New("this node is shutting down")
 var (
 	errShareDestroyed = bulkhead.NewError(bulkhead.CodeShareDestroyed,
 		"The tenant's key share was destroyed, so its data can no longer be decrypted.")
-	errUnreachable = &bulkhead.Error{
+	errKeyShareUnreachable = &bulkhead.Error{
 		Kind: bulkhead.Unavailable, Code: bulkhead.CodeShareUnreachable,
 		Message: "No member that has the tenant's key share can be reached. Try again.", RetryAfter: time.Second,
 	}
-	errNotReplicated = &bulkhead.Error{
+	errKeyShareNotReplicated = &bulkhead.Error{
 		Kind: bulkhead.Unavailable, Code: bulkhead.CodeShareNotReplicated,
 		Message: "Too few members can store the tenant's key share. Try again.", RetryAfter: time.Second,
 	}
 )
 
-func destroyedError(err error) error { return errShareDestroyed.WithCause(err) }
+func keyShareDestroyedError(err error) error { return errShareDestroyed.WithCause(err) }
 
 // isDestroyedError reports whether an error, of this node or another one, means that the key share was destroyed.
 func isDestroyedError(err error) bool {
@@ -139,10 +139,10 @@ func isDestructionStarted(step string) bool {
 // checkNotDestroyed returns an error if a key share must not be used, because it was destroyed or is about to be.
 func (x *Exchange) checkNotDestroyed(tenant bulkhead.TenantID, id []byte) error {
 	if isMarkedForDestruction(x.cfg.Cluster.State().View(), tenant, id) {
-		return destroyedError(fmt.Errorf("key share %s.%s is marked for destruction", tenant, hex.EncodeToString(id)))
+		return keyShareDestroyedError(fmt.Errorf("key share %s.%s is marked for destruction", tenant, hex.EncodeToString(id)))
 	}
 	if at, destroyed := x.cfg.Store.Destroyed(tenant, id); destroyed {
-		return destroyedError(fmt.Errorf("key share %s.%s: %w on %s", tenant, hex.EncodeToString(id), ErrDestroyed,
+		return keyShareDestroyedError(fmt.Errorf("key share %s.%s: %w on %s", tenant, hex.EncodeToString(id), ErrDestroyed,
 			at.UTC().Format(time.RFC3339)))
 	}
 	return nil
@@ -181,9 +181,9 @@ func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte)
 	share, fetchErr := x.fetchShare(ctx, tenant, id)
 	if fetchErr != nil {
 		if isDestroyedError(fetchErr) {
-			return nil, destroyedError(fetchErr)
+			return nil, keyShareDestroyedError(fetchErr)
 		}
-		return nil, errUnreachable.WithCause(errors.Join(err, fetchErr))
+		return nil, errKeyShareUnreachable.WithCause(errors.Join(err, fetchErr))
 	}
 	if err := x.checkNotDestroyed(tenant, id); err != nil { // the destruction may have begun during the fetch
 		clear(share)
@@ -192,35 +192,35 @@ func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte)
 	if err := x.cfg.Store.Put(tenant, id, share); err != nil {
 		if isDestroyedError(err) {
 			clear(share)
-			return nil, destroyedError(err)
+			return nil, keyShareDestroyedError(err)
 		}
 		x.cfg.Log.Error("failed to store a key share fetched from another member", zap.Error(err))
 	}
 	return share, nil
 }
 
-// callResult is the result of a call to one cluster member.
-type callResult struct {
+// peerCallResult is the result of a call to one cluster member.
+type peerCallResult struct {
 	node  string
 	share []byte
 	err   error
 }
 
-// callAll calls all nodes concurrently. The returned channel receives one result per node.
-func (x *Exchange) callAll(
+// callNodesConcurrently calls all nodes concurrently. The returned channel receives one result per node.
+func (x *Exchange) callNodesConcurrently(
 	ctx context.Context, nodes []string, call func(ctx context.Context, node string) ([]byte, error),
-) <-chan callResult {
-	results := make(chan callResult, len(nodes))
+) <-chan peerCallResult {
+	results := make(chan peerCallResult, len(nodes))
 	for _, node := range nodes {
 		began := x.runInBackground(func(exchangeCtx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, x.cfg.CallTimeout)
 			defer cancel()
 			defer context.AfterFunc(exchangeCtx, cancel)()
 			share, err := call(ctx, node)
-			results <- callResult{node, share, err}
+			results <- peerCallResult{node, share, err}
 		})
 		if !began {
-			results <- callResult{node: node, err: errClosed}
+			results <- peerCallResult{node: node, err: errClosed}
 		}
 	}
 	return results
@@ -229,7 +229,7 @@ func (x *Exchange) callAll(
 // fetchShare requests a key share from all other cluster members. It returns the first valid share, or an error if
 // a member reports first that the share was destroyed.
 func (x *Exchange) fetchShare(ctx context.Context, tenant bulkhead.TenantID, id []byte) ([]byte, error) {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return nil, err
 	}
@@ -239,7 +239,7 @@ func (x *Exchange) fetchShare(ctx context.Context, tenant bulkhead.TenantID, id 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results := x.callAll(ctx, nodes, func(ctx context.Context, node string) ([]byte, error) {
+	results := x.callNodesConcurrently(ctx, nodes, func(ctx context.Context, node string) ([]byte, error) {
 		var out shareMessage
 		err := x.cfg.Peers.Call(ctx, node, MethodGet, shareRequest{tenant, id}, &out)
 		return out.Share, err

@@ -38,7 +38,7 @@ func TestKeyShareIsReplicatedToEveryNode(t *testing.T) {
 	})
 }
 
-func TestNewDataKeyRequiresMajorityAndReusesShareOnRetry(t *testing.T) {
+func TestCreatingDataKeyRequiresMajorityOfNodesAndReusesKeyShareOnRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		w.partition("n2", "n3")
@@ -46,11 +46,11 @@ func TestNewDataKeyRequiresMajorityAndReusesShareOnRetry(t *testing.T) {
 		began := time.Now()
 		var first []byte
 		for range 5 { // repeated attempts to start the tenant's worker
-			_, _, _, err := n1.ring.NewDataKey(t.Context(), "acme")
+			_, _, _, err := n1.dataKeyRing.NewDataKey(t.Context(), "acme")
 			if errorCode(err) != "share_not_replicated" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
 				t.Fatalf("without a majority: %v", err)
 			}
-			held := n1.store.List()
+			held := n1.keyShareStore.List()
 			if len(held) != 1 || (first != nil && !bytes.Equal(first, held[0].ID)) {
 				t.Fatalf("failed attempts left extra shares: %+v", held)
 			}
@@ -77,7 +77,7 @@ func TestDataKeyCanBeCreatedWithThreeOfFiveNodesReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 5)
 		w.partition("n3", "n4", "n5")
-		if _, _, _, err := w.nodes["n1"].ring.NewDataKey(t.Context(), "acme"); errorCode(err) != "share_not_replicated" {
+		if _, _, _, err := w.nodes["n1"].dataKeyRing.NewDataKey(t.Context(), "acme"); errorCode(err) != "share_not_replicated" {
 			t.Fatalf("two of five: %v", err)
 		}
 		w.partition("n4", "n5")
@@ -92,7 +92,7 @@ func TestDataKeyCanBeCreatedWithThreeOfFiveNodesReachable(t *testing.T) {
 	})
 }
 
-func TestNewAndWipedNodesFetchMissingShares(t *testing.T) {
+func TestNewAndWipedNodesFetchMissingKeyShares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		w.createTenant("globex")
@@ -100,7 +100,7 @@ func TestNewAndWipedNodesFetchMissingShares(t *testing.T) {
 		key, globex := w.nodes["n2"].createDataKey("globex")
 		n4 := w.join("n4")
 		time.Sleep(time.Minute)
-		if !n4.store.Has("acme", acme) || !n4.store.Has("globex", globex) {
+		if !n4.keyShareStore.Has("acme", acme) || !n4.keyShareStore.Has("globex", globex) {
 			t.Fatal("the late joiner lacks shares")
 		}
 		n3 := w.nodes["n3"]
@@ -110,7 +110,7 @@ func TestNewAndWipedNodesFetchMissingShares(t *testing.T) {
 		}
 		n3 = w.start("n3", n3.dir)
 		time.Sleep(time.Minute)
-		if !n3.store.Has("acme", acme) || !n3.store.Has("globex", globex) {
+		if !n3.keyShareStore.Has("acme", acme) || !n3.keyShareStore.Has("globex", globex) {
 			t.Fatal("the wiped disk lacks shares")
 		}
 		if got, err := n3.unwrapDataKey("globex"); err != nil || !bytes.Equal(got, key) {
@@ -124,13 +124,13 @@ func TestNewAndWipedNodesFetchMissingShares(t *testing.T) {
 	})
 }
 
-func TestLocallyLostShareIsUnavailableUntilPeerIsReachable(t *testing.T) {
+func TestLocallyLostKeyShareIsUnavailableUntilPeerIsReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		key, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n1 := w.nodes["n1"]
-		if err := n1.store.Forget("acme", id); err != nil {
+		if err := n1.keyShareStore.Forget("acme", id); err != nil {
 			t.Fatal(err)
 		}
 		w.partition("n1")
@@ -145,20 +145,20 @@ func TestLocallyLostShareIsUnavailableUntilPeerIsReachable(t *testing.T) {
 		if got, err := n1.unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatalf("reachable again: %v", err)
 		}
-		if !n1.store.Has("acme", id) {
+		if !n1.keyShareStore.Has("acme", id) {
 			t.Fatal("it was not kept")
 		}
 	})
 }
 
-func TestDamagedFileIsReplacedFromAPeer(t *testing.T) {
+func TestDamagedKeyShareFileIsReplacedFromAPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		key, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n2 := w.nodes["n2"]
 		n2.stop()
-		k, _ := newShareKey("acme", id)
+		k, _ := newTenantShareID("acme", id)
 		path := n2.dir + "/" + k.shareFile()
 		b, err := os.ReadFile(path)
 		if err != nil {
@@ -181,19 +181,19 @@ func TestDamagedFileIsReplacedFromAPeer(t *testing.T) {
 
 // The test runs after an erasure has marked the key share for destruction, but before the erasure agent has
 // removed it from the nodes' disks.
-func TestShareMarkedForDestructionIsNeitherServedNorAccepted(t *testing.T) {
+func TestKeyShareMarkedForDestructionIsNeitherSentToNorAcceptedFromPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		before, _ := w.state.View().Tenant("acme")
-		share, err := w.nodes["n1"].store.Get("acme", id)
+		share, err := w.nodes["n1"].keyShareStore.Get("acme", id)
 		if err != nil {
 			t.Fatal(err)
 		}
 		w.markForDestruction("acme")
 		for _, n := range w.nodes {
-			if _, err := n.ring.UnwrapDataKey(t.Context(), "acme", before.DataKey, id); errorCode(err) != "share_destroyed" {
+			if _, err := n.dataKeyRing.UnwrapDataKey(t.Context(), "acme", before.DataKey, id); errorCode(err) != "share_destroyed" {
 				t.Errorf("%s opens: %v", n.id, err)
 			}
 			if err := w.nodes["n1"].Call(t.Context(), n.id, MethodGet, shareRequest{"acme", id}, nil); errorCode(err) != "share_destroyed" {
@@ -205,13 +205,13 @@ func TestShareMarkedForDestructionIsNeitherServedNorAccepted(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		for _, n := range w.nodes {
-			if !n.store.Has("acme", id) {
+			if !n.keyShareStore.Has("acme", id) {
 				t.Errorf("%s destroyed the share before the erasure agent did", n.id)
 			}
 		}
-		w.shred("acme")
+		w.destroyKeyShareOnAllNodes("acme")
 		for _, n := range w.nodes {
-			if _, destroyed := n.store.Destroyed("acme", id); !destroyed || len(n.Missing()) != 0 {
+			if _, destroyed := n.keyShareStore.Destroyed("acme", id); !destroyed || len(n.Missing()) != 0 {
 				t.Errorf("%s has not destroyed it", n.id)
 			}
 			if anyFileContains(t, n.dir, share) {
@@ -221,19 +221,19 @@ func TestShareMarkedForDestructionIsNeitherServedNorAccepted(t *testing.T) {
 	})
 }
 
-func TestShareOnRestoredDiskIsNotServedAndIsDestroyedAgain(t *testing.T) {
+func TestErasedTenantsKeyShareOnRestoredDiskIsNotServedAndIsDestroyedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n3 := w.nodes["n3"]
-		k, _ := newShareKey("acme", id)
+		k, _ := newTenantShareID("acme", id)
 		file, err := os.ReadFile(n3.dir + "/" + k.shareFile())
 		if err != nil {
 			t.Fatal(err)
 		}
 		w.markForDestruction("acme")
-		w.shred("acme")
+		w.destroyKeyShareOnAllNodes("acme")
 		n3.stop()
 		if err := errors.Join(os.RemoveAll(n3.dir), os.MkdirAll(n3.dir, 0o700), os.WriteFile(n3.dir+"/"+k.shareFile(), file, 0o600)); err != nil {
 			t.Fatal(err)
@@ -243,7 +243,7 @@ func TestShareOnRestoredDiskIsNotServedAndIsDestroyedAgain(t *testing.T) {
 			t.Fatalf("the restored node serves the share: %v", err)
 		}
 		time.Sleep(time.Minute)
-		if _, destroyed := n3.store.Destroyed("acme", id); !destroyed || n3.store.Has("acme", id) {
+		if _, destroyed := n3.keyShareStore.Destroyed("acme", id); !destroyed || n3.keyShareStore.Has("acme", id) {
 			t.Fatal("it is still there")
 		}
 	})
@@ -256,7 +256,7 @@ func TestDestroyedKeyShareStaysUnusableEvenIfClusterStateHasNoRecordOfErasure(t 
 		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		for _, n := range w.nodes { // destroy the key share without recording an erasure
-			if err := n.store.Destroy("acme", id); err != nil {
+			if err := n.keyShareStore.Destroy("acme", id); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -273,11 +273,11 @@ func TestDestroyedKeyShareStaysUnusableEvenIfClusterStateHasNoRecordOfErasure(t 
 	})
 }
 
-func TestKeyShareThatLostDataKeyCreationRaceCanBeDeleted(t *testing.T) {
+func TestUnusedKeyShareCanBeDeletedAfterAnotherDataKeyWasCommittedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 3)
 		n1, n2 := w.nodes["n1"], w.nodes["n2"]
-		_, wrapped, lost, err := n2.ring.NewDataKey(t.Context(), "acme")
+		_, wrapped, lost, err := n2.dataKeyRing.NewDataKey(t.Context(), "acme")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -286,13 +286,13 @@ func TestKeyShareThatLostDataKeyCreationRaceCanBeDeleted(t *testing.T) {
 		if !bytes.Equal(got.ShareID, id) {
 			t.Fatal("the second data key replaced the first")
 		}
-		if err := n2.ring.ForgetShare("acme", lost); err != nil || n2.store.Has("acme", lost) {
+		if err := n2.dataKeyRing.ForgetShare("acme", lost); err != nil || n2.keyShareStore.Has("acme", lost) {
 			t.Fatalf("not forgotten: %v", err)
 		}
-		if err := n2.ring.ForgetShare("acme", id); err == nil {
+		if err := n2.dataKeyRing.ForgetShare("acme", id); err == nil {
 			t.Fatal("ForgetShare deleted the share that is in use")
 		}
-		if opened, err := n2.ring.UnwrapDataKey(t.Context(), "acme", got.Wrapped, got.ShareID); err != nil || !bytes.Equal(opened, key) {
+		if opened, err := n2.dataKeyRing.UnwrapDataKey(t.Context(), "acme", got.Wrapped, got.ShareID); err != nil || !bytes.Equal(opened, key) {
 			t.Fatal(err)
 		}
 	})
@@ -305,7 +305,7 @@ func TestSingleNodeClusterStoresKeyShareAndCannotRecoverALostOne(t *testing.T) {
 		if got, err := n.unwrapDataKey("acme"); err != nil || !bytes.Equal(got, key) {
 			t.Fatal(err)
 		}
-		if err := n.store.Forget("acme", id); err != nil {
+		if err := n.keyShareStore.Forget("acme", id); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.unwrapDataKey("acme"); errorCode(err) != "share_unreachable" {
@@ -314,12 +314,12 @@ func TestSingleNodeClusterStoresKeyShareAndCannotRecoverALostOne(t *testing.T) {
 	})
 }
 
-func TestSnapshotAndClusterKeyDoNotRevealDataKey(t *testing.T) {
+func TestRaftSnapshotAndClusterKeyAreNotEnoughToDecryptTenantDataKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 1)
 		n := w.nodes["n1"]
 		_, id := n.createDataKey("acme")
-		share, err := n.store.Get("acme", id)
+		share, err := n.keyShareStore.Get("acme", id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -332,11 +332,11 @@ func TestSnapshotAndClusterKeyDoNotRevealDataKey(t *testing.T) {
 		}
 		record, _ := w.state.View().Tenant("acme")
 		for _, guess := range [][]byte{make([]byte, seal.ShareSize), id, seal.NewShare(), record.DataKey[:seal.ShareSize]} {
-			if _, err := w.box.UnwrapDataKey(t.Context(), "acme", record.DataKey, guess); !errors.Is(err, seal.ErrOpen) {
+			if _, err := w.clusterKeyBox.UnwrapDataKey(t.Context(), "acme", record.DataKey, guess); !errors.Is(err, seal.ErrOpen) {
 				t.Fatalf("opens without its share: %v", err)
 			}
 		}
-		if _, err := w.box.UnwrapDataKey(t.Context(), "acme", record.DataKey, share); err != nil {
+		if _, err := w.clusterKeyBox.UnwrapDataKey(t.Context(), "acme", record.DataKey, share); err != nil {
 			t.Fatalf("the correct share must unwrap the key: %v", err)
 		}
 	})

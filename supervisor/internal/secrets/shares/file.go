@@ -24,11 +24,11 @@ import (
 // A tombstone has the same layout, with the magic "BHD1" and, in place of the key share, the time of the
 // destruction in Unix milliseconds (8 bytes). The name is the tenant's.
 const (
-	fileSize       = 4 << 10
+	shareFileBytes = 4 << 10
 	shareMagic     = "BHS1"
 	tombstoneMagic = "BHD1"
 
-	idOffset         = 4
+	shareIDOffset    = 4
 	secretOffset     = 36
 	tenantNameOffset = 68
 	tenantNameEnd    = 132
@@ -40,14 +40,14 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// shareKey identifies a key share. The tenant's name is not sufficient, because it can be reused after an erasure.
-type shareKey struct {
+// tenantShareID identifies a key share. The tenant's name is not sufficient, because it can be reused after an erasure.
+type tenantShareID struct {
 	tenant bulkhead.TenantID
 	id     [seal.ShareSize]byte
 }
 
-func newShareKey(tenant bulkhead.TenantID, id []byte) (shareKey, error) {
-	k := shareKey{tenant: tenant}
+func newTenantShareID(tenant bulkhead.TenantID, id []byte) (tenantShareID, error) {
+	k := tenantShareID{tenant: tenant}
 	if !bulkhead.ValidName(string(tenant)) || len(tenant) > tenantNameEnd-tenantNameOffset {
 		return k, fmt.Errorf("key share: invalid tenant name %q", tenant)
 	}
@@ -59,13 +59,13 @@ func newShareKey(tenant bulkhead.TenantID, id []byte) (shareKey, error) {
 }
 
 // String returns the name used for the key share in messages and file names.
-func (k shareKey) String() string { return string(k.tenant) + "." + hex.EncodeToString(k.id[:]) }
+func (k tenantShareID) String() string { return string(k.tenant) + "." + hex.EncodeToString(k.id[:]) }
 
-func (k shareKey) shareFile() string     { return k.String() + shareSuffix }
-func (k shareKey) tombstoneFile() string { return k.String() + tombstoneSuffix }
+func (k tenantShareID) shareFile() string     { return k.String() + shareSuffix }
+func (k tenantShareID) tombstoneFile() string { return k.String() + tombstoneSuffix }
 
 // verifyShare returns an error unless the hash of key share is the ID in k.
-func (k shareKey) verifyShare(share []byte) error {
+func (k tenantShareID) verifyShare(share []byte) error {
 	if len(share) != seal.ShareSize || !bytes.Equal(seal.ShareID(share), k.id[:]) {
 		return errors.New("the share does not match its ID")
 	}
@@ -73,40 +73,40 @@ func (k shareKey) verifyShare(share []byte) error {
 }
 
 // parseFileName is the inverse of shareFile and tombstoneFile.
-func parseFileName(name, suffix string) (shareKey, bool) {
+func parseFileName(name, suffix string) (tenantShareID, bool) {
 	base, ok := strings.CutSuffix(name, suffix)
 	tenant, digits, dot := strings.Cut(base, ".")
 	if !ok || !dot {
-		return shareKey{}, false
+		return tenantShareID{}, false
 	}
 	id, err := hex.DecodeString(digits)
 	if err != nil {
-		return shareKey{}, false
+		return tenantShareID{}, false
 	}
-	k, err := newShareKey(bulkhead.TenantID(tenant), id)
+	k, err := newTenantShareID(bulkhead.TenantID(tenant), id)
 	return k, err == nil && k.String() == base
 }
 
-func encodeFile(magic string, k shareKey, secret []byte) []byte {
-	b := make([]byte, fileSize)
+func encodeFile(magic string, k tenantShareID, secret []byte) []byte {
+	b := make([]byte, shareFileBytes)
 	copy(b, magic)
-	copy(b[idOffset:], k.id[:])
+	copy(b[shareIDOffset:], k.id[:])
 	copy(b[secretOffset:tenantNameOffset], secret)
 	copy(b[tenantNameOffset:tenantNameEnd], k.tenant)
-	binary.BigEndian.PutUint32(b[fileSize-4:], crc32.Checksum(b[:fileSize-4], castagnoli))
+	binary.BigEndian.PutUint32(b[shareFileBytes-4:], crc32.Checksum(b[:shareFileBytes-4], castagnoli))
 	return b
 }
 
 // checkFile returns an error unless b is a valid file for k.
-func checkFile(b []byte, magic string, k shareKey) error {
+func checkFile(b []byte, magic string, k tenantShareID) error {
 	switch {
-	case len(b) != fileSize:
-		return fmt.Errorf("%w: %d bytes instead of %d", ErrDamaged, len(b), fileSize)
-	case string(b[:idOffset]) != magic:
+	case len(b) != shareFileBytes:
+		return fmt.Errorf("%w: %d bytes instead of %d", ErrDamaged, len(b), shareFileBytes)
+	case string(b[:shareIDOffset]) != magic:
 		return fmt.Errorf("%w: does not begin with %q", ErrDamaged, magic)
-	case binary.BigEndian.Uint32(b[fileSize-4:]) != crc32.Checksum(b[:fileSize-4], castagnoli):
+	case binary.BigEndian.Uint32(b[shareFileBytes-4:]) != crc32.Checksum(b[:shareFileBytes-4], castagnoli):
 		return fmt.Errorf("%w: wrong checksum", ErrDamaged)
-	case !bytes.Equal(b[idOffset:secretOffset], k.id[:]) ||
+	case !bytes.Equal(b[shareIDOffset:secretOffset], k.id[:]) ||
 		string(bytes.TrimRight(b[tenantNameOffset:tenantNameEnd], "\x00")) != string(k.tenant):
 		return fmt.Errorf("%w: the content does not match the file name", ErrDamaged)
 	}
@@ -114,7 +114,7 @@ func checkFile(b []byte, magic string, k shareKey) error {
 }
 
 // decodeShare returns a copy of the key share in a file.
-func decodeShare(b []byte, k shareKey) ([]byte, error) {
+func decodeShare(b []byte, k tenantShareID) ([]byte, error) {
 	if err := checkFile(b, shareMagic, k); err != nil {
 		return nil, err
 	}
@@ -126,12 +126,12 @@ func decodeShare(b []byte, k shareKey) ([]byte, error) {
 	return share, nil
 }
 
-func encodeTombstone(k shareKey, at time.Time) []byte {
+func encodeTombstone(k tenantShareID, at time.Time) []byte {
 	return encodeFile(tombstoneMagic, k, binary.BigEndian.AppendUint64(nil, uint64(at.UnixMilli())))
 }
 
 // decodeTombstone returns when the key share was destroyed.
-func decodeTombstone(b []byte, k shareKey) (time.Time, error) {
+func decodeTombstone(b []byte, k tenantShareID) (time.Time, error) {
 	if err := checkFile(b, tombstoneMagic, k); err != nil {
 		return time.Time{}, err
 	}

@@ -28,7 +28,7 @@ func (x *Exchange) Run(ctx context.Context) {
 	defer sweep.Stop()
 	for verifyAll := true; ctx.Err() == nil; {
 		r.scan(verifyAll)
-		retry := r.repair(ctx)
+		retry := r.destroyAndFetchQueuedShares(ctx)
 		verifyAll = false
 		select {
 		case <-changed:
@@ -44,7 +44,7 @@ func (x *Exchange) Run(ctx context.Context) {
 // damaged on this node at Run's last check. Before the first check it returns all tenants that have a key share.
 func (x *Exchange) Missing() []bulkhead.TenantID {
 	x.mu.Lock()
-	missing := x.missingShares
+	missing := x.tenantsMissingKeyShare
 	x.mu.Unlock()
 	if missing != nil {
 		return slices.Collect(maps.Keys(missing))
@@ -52,12 +52,12 @@ func (x *Exchange) Missing() []bulkhead.TenantID {
 	view := x.cfg.Cluster.State().View()
 	return slices.DeleteFunc(view.Tenants(), func(id bulkhead.TenantID) bool {
 		t, _ := view.Tenant(id)
-		return !hasLiveShare(view, &t)
+		return !hasShareNotMarkedForDestruction(view, &t)
 	})
 }
 
-// hasLiveShare reports whether a tenant has a key share that is not marked for destruction.
-func hasLiveShare(view *state.View, t *state.Tenant) bool {
+// hasShareNotMarkedForDestruction reports whether a tenant has a key share that is not marked for destruction.
+func hasShareNotMarkedForDestruction(view *state.View, t *state.Tenant) bool {
 	return len(t.ShareID) > 0 && !isMarkedForDestruction(view, t.ID, t.ShareID)
 }
 
@@ -65,13 +65,13 @@ func hasLiveShare(view *state.View, t *state.Tenant) bool {
 type reconciler struct {
 	exchange                   *Exchange
 	scannedRaftIndex           uint64 // Raft index of the replicated state at the last scan
-	snapshotRestoresAtLastScan uint64 // how many Raft snapshots had been restored at the time of the last scan
-	missingShares              map[bulkhead.TenantID]struct{}
+	raftRestoreCountAtLastScan uint64 // how many Raft snapshots had been restored at the time of the last scan
+	tenantsMissingKeyShare     map[bulkhead.TenantID]struct{}
 	// IDs of the key shares whose files were verified since the last periodic check of all files.
-	verifiedShareIDs map[bulkhead.TenantID]string
-	toDestroy        map[shareKey]struct{} // shares of erased tenants that are still on this node
-	backoff          time.Duration
-	nextAttempt      time.Time // earliest time of the next attempt to fetch or destroy shares
+	verifiedShareIDs   map[bulkhead.TenantID]string
+	keySharesToDestroy map[tenantShareID]struct{} // shares of erased tenants that are still on this node
+	backoff            time.Duration
+	nextAttempt        time.Time // earliest time of the next attempt to fetch or destroy shares
 }
 
 // scan finds missing key shares and shares that must be destroyed. It examines only the tenants that have changed,
@@ -82,9 +82,9 @@ func (r *reconciler) scan(verifyAll bool) {
 	historyIsComplete := view.Changes(r.scannedRaftIndex, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, _ bool) {
 		touched = append(touched, tenants...)
 	})
-	if verifyAll || !historyIsComplete || r.snapshotRestoresAtLastScan != view.RestoreCount() {
+	if verifyAll || !historyIsComplete || r.raftRestoreCountAtLastScan != view.RestoreCount() {
 		touched = view.Tenants()
-		r.missingShares, r.toDestroy = map[bulkhead.TenantID]struct{}{}, map[shareKey]struct{}{}
+		r.tenantsMissingKeyShare, r.keySharesToDestroy = map[bulkhead.TenantID]struct{}{}, map[tenantShareID]struct{}{}
 		for _, h := range r.exchange.cfg.Store.List() {
 			r.scheduleDestruction(view, h.Tenant, h.ID)
 		}
@@ -92,7 +92,7 @@ func (r *reconciler) scan(verifyAll bool) {
 	if verifyAll || r.verifiedShareIDs == nil {
 		r.verifiedShareIDs = map[bulkhead.TenantID]string{}
 	}
-	r.scannedRaftIndex, r.snapshotRestoresAtLastScan = view.Index(), view.RestoreCount()
+	r.scannedRaftIndex, r.raftRestoreCountAtLastScan = view.Index(), view.RestoreCount()
 	for _, id := range touched {
 		r.scanTenant(view, id)
 	}
@@ -104,25 +104,25 @@ func (r *reconciler) scanTenant(view *state.View, id bulkhead.TenantID) {
 		r.scheduleDestruction(view, id, e.ShareID)
 	}
 	t, _ := view.Tenant(id)
-	if !hasLiveShare(view, &t) {
-		delete(r.missingShares, id)
+	if !hasShareNotMarkedForDestruction(view, &t) {
+		delete(r.tenantsMissingKeyShare, id)
 		return
 	}
-	if r.isIntact(id, t.ShareID) {
+	if r.hasIntactShareFile(id, t.ShareID) {
 		r.verifiedShareIDs[id] = string(t.ShareID)
-		delete(r.missingShares, id)
+		delete(r.tenantsMissingKeyShare, id)
 		return
 	}
-	if _, ok := r.missingShares[id]; !ok {
-		r.missingShares[id] = struct{}{}
+	if _, ok := r.tenantsMissingKeyShare[id]; !ok {
+		r.tenantsMissingKeyShare[id] = struct{}{}
 		// A newly missing key share is fetched at once, even if fetching other shares has been failing.
 		r.resetBackoff()
 	}
 }
 
-// isIntact reports whether this node has a valid file for the key share. It reads each file once per Config.Sweep
+// hasIntactShareFile reports whether this node has a valid file for the key share. It reads each file once per Config.Sweep
 // interval.
-func (r *reconciler) isIntact(tenant bulkhead.TenantID, shareID []byte) bool {
+func (r *reconciler) hasIntactShareFile(tenant bulkhead.TenantID, shareID []byte) bool {
 	if !r.exchange.cfg.Store.Has(tenant, shareID) {
 		return false
 	}
@@ -141,27 +141,27 @@ func (r *reconciler) scheduleDestruction(view *state.View, tenant bulkhead.Tenan
 	if e, _ := view.Erasure(tenant); e.Step == command.StepShred || !isMarkedForDestruction(view, tenant, id) {
 		return
 	}
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return
 	}
-	if _, ok := r.toDestroy[k]; !ok {
-		r.toDestroy[k] = struct{}{}
+	if _, ok := r.keySharesToDestroy[k]; !ok {
+		r.keySharesToDestroy[k] = struct{}{}
 		r.resetBackoff()
 	}
 }
 
-// repair destroys and fetches the queued key shares if an attempt is due. It returns a channel that fires at the
+// destroyAndFetchQueuedShares destroys and fetches the queued key shares if an attempt is due. It returns a channel that fires at the
 // time of the next attempt, or nil if no work is left.
-func (r *reconciler) repair(ctx context.Context) <-chan time.Time {
+func (r *reconciler) destroyAndFetchQueuedShares(ctx context.Context) <-chan time.Time {
 	if !time.Now().Before(r.nextAttempt) {
-		r.destroyQueued()
-		r.fetchMissing(ctx)
+		r.destroyQueuedShares()
+		r.fetchMissingShares(ctx)
 	}
 	r.exchange.mu.Lock()
-	r.exchange.missingShares = maps.Clone(r.missingShares)
+	r.exchange.tenantsMissingKeyShare = maps.Clone(r.tenantsMissingKeyShare)
 	r.exchange.mu.Unlock()
-	if len(r.missingShares)+len(r.toDestroy) == 0 {
+	if len(r.tenantsMissingKeyShare)+len(r.keySharesToDestroy) == 0 {
 		r.resetBackoff()
 		return nil
 	}
@@ -173,36 +173,36 @@ func (r *reconciler) repair(ctx context.Context) <-chan time.Time {
 	return time.After(time.Until(r.nextAttempt))
 }
 
-// destroyQueued destroys the key shares of erased tenants that have reappeared on this node, for example because a
+// destroyQueuedShares destroys the key shares of erased tenants that have reappeared on this node, for example because a
 // disk image was restored.
-func (r *reconciler) destroyQueued() {
-	for k := range r.toDestroy {
+func (r *reconciler) destroyQueuedShares() {
+	for k := range r.keySharesToDestroy {
 		if err := r.exchange.cfg.Store.Destroy(k.tenant, k.id[:]); err != nil {
 			r.exchange.cfg.Log.Error("failed to destroy the key share of an erased tenant", zap.Error(err))
 			continue
 		}
-		delete(r.toDestroy, k)
+		delete(r.keySharesToDestroy, k)
 	}
 }
 
-// fetchMissing requests each missing key share once. It stops after maxRetryDelay. The order is random, so that
+// fetchMissingShares requests each missing key share once. It stops after maxRetryDelay. The order is random, so that
 // unavailable shares do not always delay the same tenants.
-func (r *reconciler) fetchMissing(ctx context.Context) {
+func (r *reconciler) fetchMissingShares(ctx context.Context) {
 	until := time.Now().Add(maxRetryDelay)
-	for id := range r.missingShares {
+	for id := range r.tenantsMissingKeyShare {
 		if ctx.Err() != nil || time.Now().After(until) {
 			return
 		}
 		t, ok := r.exchange.cfg.Cluster.State().View().Tenant(id)
 		if !ok || len(t.ShareID) == 0 {
-			delete(r.missingShares, id)
+			delete(r.tenantsMissingKeyShare, id)
 			continue
 		}
 		share, err := r.exchange.Get(ctx, id, t.ShareID)
 		clear(share)
 		switch {
 		case err == nil && r.exchange.cfg.Store.Check(id, t.ShareID) == nil, isDestroyedError(err):
-			delete(r.missingShares, id)
+			delete(r.tenantsMissingKeyShare, id)
 		case err != nil && ctx.Err() == nil:
 			r.exchange.cfg.Log.Warn("failed to fetch a missing key share", zap.String("tenant", string(id)), zap.Error(errors.Unwrap(err)))
 		}

@@ -75,7 +75,7 @@ func (x *Exchange) storeLocally(tenant bulkhead.TenantID, id, share []byte) erro
 	}
 	if err := x.cfg.Store.Put(tenant, id, share); err != nil {
 		if isDestroyedError(err) {
-			return destroyedError(err)
+			return keyShareDestroyedError(err)
 		}
 		return err
 	}
@@ -96,7 +96,7 @@ func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, 
 	}
 	copies := 1
 	message := shareMessage{tenant, id, append([]byte(nil), share...)}
-	results := make(chan callResult, len(nodes))
+	results := make(chan peerCallResult, len(nodes))
 	x.runInBackground(func(exchangeCtx context.Context) {
 		x.sendToAll(exchangeCtx, nodes, message, results)
 	})
@@ -111,24 +111,24 @@ func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, 
 					return nil
 				}
 			case isDestroyedError(result.err):
-				return destroyedError(fmt.Errorf("member %s: %w", result.node, result.err))
+				return keyShareDestroyedError(fmt.Errorf("member %s: %w", result.node, result.err))
 			default:
 				errs = append(errs, fmt.Errorf("member %s: %w", result.node, result.err))
 			}
 		case <-ctx.Done():
-			return errNotReplicated.WithCause(errors.Join(append(errs, ctx.Err())...))
+			return errKeyShareNotReplicated.WithCause(errors.Join(append(errs, ctx.Err())...))
 		case <-x.ctx.Done():
-			return errNotReplicated.WithCause(errClosed)
+			return errKeyShareNotReplicated.WithCause(errClosed)
 		}
 	}
-	return errNotReplicated.WithCause(fmt.Errorf("stored on %d members, but a majority is %d: %w", copies, majority, errors.Join(errs...)))
+	return errKeyShareNotReplicated.WithCause(fmt.Errorf("stored on %d members, but a majority is %d: %w", copies, majority, errors.Join(errs...)))
 }
 
 // sendToAll sends a key share to the nodes and forwards each call's result to results. Members that do not respond
 // fetch the share later; see Run.
-func (x *Exchange) sendToAll(ctx context.Context, nodes []string, m shareMessage, results chan<- callResult) {
+func (x *Exchange) sendToAll(ctx context.Context, nodes []string, m shareMessage, results chan<- peerCallResult) {
 	defer clear(m.Share)
-	pending := x.callAll(ctx, nodes, func(ctx context.Context, node string) ([]byte, error) {
+	pending := x.callNodesConcurrently(ctx, nodes, func(ctx context.Context, node string) ([]byte, error) {
 		return nil, x.cfg.Peers.Call(ctx, node, MethodPut, m, nil)
 	})
 	for range nodes {

@@ -12,12 +12,12 @@ import (
 // The key share's file is damaged on two of three nodes, while they are running or stopped.
 func TestPeriodicCheckRepairsDamagedKeyShareFiles(t *testing.T) {
 	damages := map[string]func(path string, good []byte) error{
-		"flipped id":     func(p string, b []byte) error { b[idOffset] ^= 1; return os.WriteFile(p, b, 0o600) },
+		"flipped id":     func(p string, b []byte) error { b[shareIDOffset] ^= 1; return os.WriteFile(p, b, 0o600) },
 		"flipped secret": func(p string, b []byte) error { b[secretOffset+7] ^= 4; return os.WriteFile(p, b, 0o600) },
 		"flipped filler": func(p string, b []byte) error { b[tenantNameEnd+100] ^= 1; return os.WriteFile(p, b, 0o600) },
-		"cut":            func(p string, b []byte) error { return os.WriteFile(p, b[:fileSize/2], 0o600) },
+		"cut":            func(p string, b []byte) error { return os.WriteFile(p, b[:shareFileBytes/2], 0o600) },
 		"empty":          func(p string, _ []byte) error { return os.WriteFile(p, nil, 0o600) },
-		"zeros":          func(p string, _ []byte) error { return os.WriteFile(p, make([]byte, fileSize), 0o600) },
+		"zeros":          func(p string, _ []byte) error { return os.WriteFile(p, make([]byte, shareFileBytes), 0o600) },
 		"gone":           func(p string, _ []byte) error { return os.Remove(p) },
 	}
 	for name, damage := range damages {
@@ -28,7 +28,7 @@ func TestPeriodicCheckRepairsDamagedKeyShareFiles(t *testing.T) {
 					w := newSimCluster(t, 3)
 					key, id := w.nodes["n1"].createDataKey("acme")
 					time.Sleep(time.Second)
-					k, _ := newShareKey("acme", id)
+					k, _ := newTenantShareID("acme", id)
 					good, err := os.ReadFile(w.nodes["n1"].dir + "/" + k.shareFile())
 					if err != nil {
 						t.Fatal(err)
@@ -65,15 +65,15 @@ func TestPeriodicCheckRepairsDamagedKeyShareFiles(t *testing.T) {
 	}
 }
 
-func TestDamagedShareIsReportedMissingUntilRepaired(t *testing.T) {
+func TestDamagedKeyShareIsReportedMissingUntilRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimCluster(t, 2)
 		_, id := w.nodes["n1"].createDataKey("acme")
 		time.Sleep(time.Second)
 		n2 := w.nodes["n2"]
 		n2.stop()
-		k, _ := newShareKey("acme", id)
-		if err := os.WriteFile(n2.dir+"/"+k.shareFile(), make([]byte, fileSize), 0o600); err != nil {
+		k, _ := newTenantShareID("acme", id)
+		if err := os.WriteFile(n2.dir+"/"+k.shareFile(), make([]byte, shareFileBytes), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		w.partition("n1")

@@ -22,13 +22,13 @@ import (
 // that can be partitioned.
 type simCluster struct {
 	*testing.T
-	mu          sync.Mutex
-	raftIndex   uint64
-	state       *state.State
-	watches     map[chan struct{}]bool
-	nodes       map[string]*simNode
-	partitioned map[string]bool // nodes that can neither call nor be called
-	box         *seal.Box
+	mu                 sync.Mutex
+	raftIndex          uint64
+	state              *state.State
+	stateWatchChannels map[chan struct{}]bool
+	nodes              map[string]*simNode
+	partitioned        map[string]bool // nodes that can neither call nor be called
+	clusterKeyBox      *seal.Box
 }
 
 // simNode is a simulated node that stores its key shares in a real directory.
@@ -37,8 +37,8 @@ type simNode struct {
 	cluster       *simCluster
 	id            string
 	dir           string
-	store         *Store
-	ring          *Ring
+	keyShareStore *Store
+	dataKeyRing   *Ring
 	handlers      map[string]func(context.Context, string, json.RawMessage) (any, error)
 	stop          func()
 	outgoingCalls atomic.Int64 // number of calls that the node has made
@@ -51,7 +51,7 @@ func newSimCluster(t *testing.T, nodes int) *simCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &simCluster{T: t, state: state.New(), watches: map[chan struct{}]bool{}, nodes: map[string]*simNode{}, partitioned: map[string]bool{}, box: box}
+	w := &simCluster{T: t, state: state.New(), stateWatchChannels: map[chan struct{}]bool{}, nodes: map[string]*simNode{}, partitioned: map[string]bool{}, clusterKeyBox: box}
 	w.createTenant("acme")
 	for i := range nodes {
 		w.join(fmt.Sprintf("n%d", i+1))
@@ -65,11 +65,11 @@ func (w *simCluster) Watch() (<-chan struct{}, func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := make(chan struct{}, 1)
-	w.watches[c] = true
+	w.stateWatchChannels[c] = true
 	return c, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		delete(w.watches, c)
+		delete(w.stateWatchChannels, c)
 	}
 }
 
@@ -90,7 +90,7 @@ func (w *simCluster) propose(cmd command.Command) any {
 	if err != nil {
 		w.Fatalf("%T: %v", cmd, err)
 	}
-	for c := range w.watches {
+	for c := range w.stateWatchChannels {
 		select {
 		case c <- struct{}{}:
 		default:
@@ -127,12 +127,12 @@ func (w *simCluster) start(id, dir string) *simNode {
 	if err != nil {
 		w.Fatal(err)
 	}
-	n := &simNode{cluster: w, id: id, dir: dir, store: store, handlers: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
+	n := &simNode{cluster: w, id: id, dir: dir, keyShareStore: store, handlers: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
 	n.Exchange, err = NewExchange(Config{Node: id, Store: store, Cluster: w, Peers: n})
 	if err != nil {
 		w.Fatal(err)
 	}
-	n.ring = NewRing(w.box, n.Exchange)
+	n.dataKeyRing = NewRing(w.clusterKeyBox, n.Exchange)
 	n.Register(n)
 	ctx, stop := context.WithCancel(w.Context())
 	ended := make(chan struct{})
@@ -196,7 +196,7 @@ func (w *simCluster) nodesWithShare(tenant bulkhead.TenantID, id []byte) []strin
 	var out []string
 	for i := range len(w.nodes) {
 		n := w.nodes[fmt.Sprintf("n%d", i+1)]
-		if n != nil && n.store.Has(tenant, id) {
+		if n != nil && n.keyShareStore.Has(tenant, id) {
 			out = append(out, n.id)
 		}
 	}
@@ -206,7 +206,7 @@ func (w *simCluster) nodesWithShare(tenant bulkhead.TenantID, id []byte) []strin
 // createDataKey creates the tenant's data key on this node and commits it. It returns the key and the key share ID.
 func (n *simNode) createDataKey(tenant bulkhead.TenantID) (key, id []byte) {
 	n.cluster.Helper()
-	key, wrapped, id, err := n.ring.NewDataKey(n.cluster.Context(), tenant)
+	key, wrapped, id, err := n.dataKeyRing.NewDataKey(n.cluster.Context(), tenant)
 	if err != nil {
 		n.cluster.Fatal(err)
 	}
@@ -223,7 +223,7 @@ func (n *simNode) unwrapDataKey(tenant bulkhead.TenantID) ([]byte, error) {
 	if !ok {
 		return nil, errors.New("no such tenant")
 	}
-	return n.ring.UnwrapDataKey(n.cluster.Context(), tenant, t.DataKey, t.ShareID)
+	return n.dataKeyRing.UnwrapDataKey(n.cluster.Context(), tenant, t.DataKey, t.ShareID)
 }
 
 // markForDestruction begins the tenant's erasure and advances it to the step in which key shares are destroyed
@@ -239,12 +239,12 @@ func (w *simCluster) markForDestruction(tenant bulkhead.TenantID) {
 	w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepRetain, Next: command.StepShred})
 }
 
-// shred destroys the tenant's key share on every node and completes that step of the tenant's erasure (StepShred).
-func (w *simCluster) shred(tenant bulkhead.TenantID) {
+// destroyKeyShareOnAllNodes destroys the tenant's key share on every node and completes that step of the tenant's erasure (StepShred).
+func (w *simCluster) destroyKeyShareOnAllNodes(tenant bulkhead.TenantID) {
 	w.Helper()
 	e, _ := w.state.View().Erasure(tenant)
 	for _, n := range w.nodes {
-		if err := n.store.Destroy(tenant, e.ShareID); err != nil {
+		if err := n.keyShareStore.Destroy(tenant, e.ShareID); err != nil {
 			w.Fatal(err)
 		}
 		w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepShred, Node: n.id})

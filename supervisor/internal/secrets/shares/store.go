@@ -34,8 +34,8 @@ type Store struct {
 
 	mu         sync.Mutex // held during disk I/O, so that nothing overlaps with a destruction
 	dir        directory
-	shares     map[shareKey][]byte    // one entry per share file; the value is nil until the file has been read
-	tombstones map[shareKey]time.Time // time of destruction of each destroyed key share
+	shares     map[tenantShareID][]byte    // one entry per share file; the value is nil until the file has been read
+	tombstones map[tenantShareID]time.Time // time of destruction of each destroyed key share
 
 	closed bool
 }
@@ -68,7 +68,7 @@ func newStore(dir directory, clock func() time.Time, log *zap.Logger) (*Store, e
 	if log == nil {
 		log = zap.NewNop()
 	}
-	s := &Store{log: log, clock: clock, dir: dir, shares: map[shareKey][]byte{}, tombstones: map[shareKey]time.Time{}}
+	s := &Store{log: log, clock: clock, dir: dir, shares: map[tenantShareID][]byte{}, tombstones: map[tenantShareID]time.Time{}}
 	if err := dir.Sync(); err != nil { // an earlier process may have created files without making their names durable
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (s *Store) indexFile(name string) error {
 		s.log.Warn("ignoring an unknown file in the key share directory", zap.String("name", name))
 		return nil
 	}
-	b, err := s.dir.Read(name, fileSize+1)
+	b, err := s.dir.Read(name, shareFileBytes+1)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (s *Store) indexFile(name string) error {
 // Put durably stores a key share. If the share is already stored, it only repairs a damaged file. It fails if id is
 // not the share's ID, and with ErrDestroyed if this node has destroyed the share.
 func (s *Store) Put(tenant bulkhead.TenantID, id, share []byte) error {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (s *Store) Put(tenant bulkhead.TenantID, id, share []byte) error {
 
 // save writes a key share's file. It overwrites a damaged file in place, so that the disk keeps no second copy of
 // the share.
-func (s *Store) save(k shareKey, share []byte) error {
+func (s *Store) save(k tenantShareID, share []byte) error {
 	b := encodeFile(shareMagic, k, share)
 	defer clear(b)
 	if _, exists := s.shares[k]; exists {
@@ -184,7 +184,7 @@ func (s *Store) createAtomically(name string, b []byte) error {
 
 // Get returns a key share. It fails with ErrNotFound, ErrDestroyed or ErrDamaged.
 func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 // returns ErrDamaged or the disk's error, and Put can repair the file. It can also return ErrNotFound or
 // ErrDestroyed.
 func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return err
 	}
@@ -238,15 +238,15 @@ func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
 }
 
 // verifyFile reads a key share's file and checks it.
-func (s *Store) verifyFile(k shareKey) error {
+func (s *Store) verifyFile(k tenantShareID) error {
 	share, err := s.load(k)
 	clear(share)
 	return err
 }
 
 // load reads and verifies a key share's file.
-func (s *Store) load(k shareKey) ([]byte, error) {
-	b, err := s.dir.Read(k.shareFile(), fileSize+1)
+func (s *Store) load(k tenantShareID) ([]byte, error) {
+	b, err := s.dir.Read(k.shareFile(), shareFileBytes+1)
 	defer clear(b)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: the file has disappeared", ErrDamaged)
@@ -259,7 +259,7 @@ func (s *Store) load(k shareKey) ([]byte, error) {
 
 // Has reports whether this node has the key share's file and has not destroyed the share.
 func (s *Store) Has(tenant bulkhead.TenantID, id []byte) bool {
-	k, err := newShareKey(tenant, id)
+	k, err := newTenantShareID(tenant, id)
 	if err != nil {
 		return false
 	}

@@ -22,7 +22,7 @@ func openStore(t *testing.T, dir string) *Store {
 	return s
 }
 
-func TestSharesSurviveRestart(t *testing.T) {
+func TestStoredKeySharesSurviveRestart(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shares")
 	s := openStore(t, dir)
 	share, other := seal.NewShare(), seal.NewShare()
@@ -50,13 +50,13 @@ func TestSharesSurviveRestart(t *testing.T) {
 	if st, err := os.Stat(dir); err != nil || st.Mode().Perm() != 0o700 {
 		t.Fatalf("folder: %v, %v", st.Mode(), err)
 	}
-	k, _ := newShareKey("acme", seal.ShareID(share))
-	if st, err := os.Stat(filepath.Join(dir, k.shareFile())); err != nil || st.Mode().Perm() != 0o600 || st.Size() != fileSize {
+	k, _ := newTenantShareID("acme", seal.ShareID(share))
+	if st, err := os.Stat(filepath.Join(dir, k.shareFile())); err != nil || st.Mode().Perm() != 0o600 || st.Size() != shareFileBytes {
 		t.Fatalf("file: %v, %v", st, err)
 	}
 }
 
-func TestStoreRejectsInvalidSharesAndWorldReadableDirectory(t *testing.T) {
+func TestStoreRejectsInvalidKeySharesAndWorldReadableDirectory(t *testing.T) {
 	s, share := openStore(t, filepath.Join(t.TempDir(), "shares")), seal.NewShare()
 	for name, err := range map[string]error{
 		"another id":   s.Put("acme", seal.ShareID(seal.NewShare()), share),
@@ -82,17 +82,17 @@ func TestStoreRejectsInvalidSharesAndWorldReadableDirectory(t *testing.T) {
 	}
 }
 
-func TestDamagedFileIsReportedAndRepairedByPut(t *testing.T) {
+func TestDamagedKeyShareFileIsReportedAndRepairedByStoringTheShareAgain(t *testing.T) {
 	share := seal.NewShare()
 	id := seal.ShareID(share)
-	k, _ := newShareKey("acme", id)
+	k, _ := newTenantShareID("acme", id)
 	whole := encodeFile(shareMagic, k, share)
-	moved, _ := newShareKey("globex", id)
+	moved, _ := newTenantShareID("globex", id)
 	flip := func(at int) []byte { b := bytes.Clone(whole); b[at] ^= 0x10; return b }
 	for name, content := range map[string][]byte{
-		"empty": {}, "cut": whole[:100], "one byte short": whole[:fileSize-1], "longer": append(bytes.Clone(whole), 0),
-		"zeros": make([]byte, fileSize), "magic": flip(0), "id": flip(idOffset), "secret": flip(secretOffset + 5), "name": flip(tenantNameOffset),
-		"padding": flip(3000), "checksum": flip(fileSize - 1), "another tenant's": encodeFile(shareMagic, moved, share),
+		"empty": {}, "cut": whole[:100], "one byte short": whole[:shareFileBytes-1], "longer": append(bytes.Clone(whole), 0),
+		"zeros": make([]byte, shareFileBytes), "magic": flip(0), "id": flip(shareIDOffset), "secret": flip(secretOffset + 5), "name": flip(tenantNameOffset),
+		"padding": flip(3000), "checksum": flip(shareFileBytes - 1), "another tenant's": encodeFile(shareMagic, moved, share),
 		"another share under the id": encodeFile(shareMagic, k, seal.NewShare()), "a tombstone": encodeTombstone(k, time.Now()),
 	} {
 		dir := filepath.Join(t.TempDir(), "shares")
@@ -120,20 +120,20 @@ func TestDamagedFileIsReportedAndRepairedByPut(t *testing.T) {
 }
 
 // The test reads the file through a descriptor that stays open after the file has been removed.
-func TestDestroyOverwritesShareOnDiskAndInMemory(t *testing.T) {
+func TestDestroyOverwritesKeyShareOnDiskAndInMemory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shares")
 	s, share := openStore(t, dir), seal.NewShare()
 	id := seal.ShareID(share)
 	if err := s.Put("acme", id, share); err != nil {
 		t.Fatal(err)
 	}
-	k, _ := newShareKey("acme", id)
+	k, _ := newTenantShareID("acme", id)
 	place, err := os.Open(filepath.Join(dir, k.shareFile()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer place.Close()
-	before := make([]byte, fileSize)
+	before := make([]byte, shareFileBytes)
 	if _, err := place.ReadAt(before, 0); err != nil || !bytes.Contains(before, share) {
 		t.Fatalf("the file does not contain the share: %v", err)
 	}
@@ -144,8 +144,8 @@ func TestDestroyOverwritesShareOnDiskAndInMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	after := make([]byte, fileSize)
-	if _, err := place.ReadAt(after, 0); err != nil || !bytes.Equal(after, make([]byte, fileSize)) {
+	after := make([]byte, shareFileBytes)
+	if _, err := place.ReadAt(after, 0); err != nil || !bytes.Equal(after, make([]byte, shareFileBytes)) {
 		t.Fatalf("the file was not overwritten with zeros: %v", err)
 	}
 	if !bytes.Equal(cached, make([]byte, seal.ShareSize)) {
@@ -183,14 +183,14 @@ func TestDestroyingAbsentKeySharePreventsStoringItLater(t *testing.T) {
 	}
 }
 
-func TestDamagedTombstoneStillMarksShareDestroyed(t *testing.T) {
+func TestKeyShareStaysDestroyedEvenIfItsTombstoneFileIsDamaged(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shares")
 	s, share := openStore(t, dir), seal.NewShare()
 	if err := s.Destroy("acme", seal.ShareID(share)); err != nil {
 		t.Fatal(err)
 	}
 	s.Close()
-	k, _ := newShareKey("acme", seal.ShareID(share))
+	k, _ := newTenantShareID("acme", seal.ShareID(share))
 	if err := os.WriteFile(filepath.Join(dir, k.tombstoneFile()), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
