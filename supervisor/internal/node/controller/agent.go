@@ -93,7 +93,7 @@ func (c *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
 	return a, nil
 }
 
-// Lease returns the holder of the node's lease.
+// Lease returns the object that tracks this node's lease, its time-limited permission to serve requests.
 func (a *Agent) Lease() *lease.Holder { return a.leaseHolder }
 
 // Register registers this run of the node with the leader, which is a precondition for a lease.

@@ -20,7 +20,7 @@ const (
 	leadershipConfirmInterval = 150 * time.Millisecond
 	leadershipConfirmTimeout  = 400 * time.Millisecond
 
-	// stallThreshold is the gap between two heartbeats above which the leader's process is
+	// stallThreshold is the gap between two ticks of detectStalls above which the leader's process is
 	// considered to have been suspended.
 	stallThreshold = time.Second
 
@@ -93,8 +93,9 @@ type leaderTerm struct {
 	reports   *reportStore
 
 	// Clock reading at the last tick of detectStalls; an old value means that the process was paused.
-	lastHeartbeatNanos          atomic.Int64
-	nodeStoppedSinceIndexRecord atomic.Bool // a node has shut down cleanly since Raft indexes were last recorded
+	lastHeartbeatNanos atomic.Int64
+	// True if a node has shut down cleanly since the leader last stored each node's Raft log position.
+	nodeStoppedSinceIndexRecord atomic.Bool
 
 	mu               sync.Mutex
 	unplacedReasons  map[bulkhead.TenantID]string // reason why no node can run the tenant

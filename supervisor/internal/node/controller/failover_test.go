@@ -47,7 +47,8 @@ func TestTenantsLeaveDeadNodeOnlyAfterItsLeaseExpires(t *testing.T) {
 			t.Fatalf("%d moves, want those of the dead node's 4 tenants: %v", len(moves), moves)
 		}
 		for _, m := range moves {
-			// The last renewal was up to half a second old.
+			// When the node died, its last lease renewal was up to half a second old, so its lease expires that
+			// much sooner.
 			delay := m.at - died
 			if m.From != "n3" || delay < leaseTimeout-lease.RenewInterval || delay > leaseTimeout+200*time.Millisecond {
 				t.Errorf("%s moved from %s %v after the crash", m.Tenant, m.From, delay)
@@ -164,7 +165,8 @@ func TestPartitionedLeaderMovesNoTenantsAndGrantsNoLeases(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		f.withLock(func() { f.nodes["n1"].partitioned = true }) // n1 still acts as the leader
+		// N1 is cut off from the others, but still believes that it is the leader.
+		f.withLock(func() { f.nodes["n1"].partitioned = true })
 		checkpoint := f.now()
 		time.Sleep(20 * time.Second)
 		if moves := f.movesSince(checkpoint); len(moves) > 0 {

@@ -59,7 +59,7 @@ type fakeNode struct {
 	handlers           map[string]callHandler
 	down, partitioned  bool
 	diskIsFull         bool
-	missingItems       []string // replicated items that are missing on the node
+	missingItems       []string // names of the replicated files and secrets that the node lacks
 	checksums          []state.Checksums
 	clockSkew          time.Duration
 	unappliedEntries   uint64 // number of committed entries that the node has not applied

@@ -65,7 +65,7 @@ func TestJoinTokenAdmitsOneNodeAndSurvivesInvalidRequests(t *testing.T) {
 		f.run()
 		time.Sleep(time.Second)
 		j := newJoiner(t, f)
-		follower := f.nodes["n2"].controller // not the leader
+		follower := f.nodes["n2"].controller // join through a follower, to show that any node can handle a join
 
 		otherConnection := j.request(t, "n3")
 		otherConnection.Exporter = bytes.Repeat([]byte{8}, ca.ExporterBytes)
@@ -152,7 +152,7 @@ func TestCertificateIsRenewedInTime(t *testing.T) {
 		f.withLock(func() { f.nodes["n2"].partitioned = true })
 		time.Sleep(10 * time.Second)
 		f.withLock(func() { f.nodes["n2"].partitioned = false })
-		time.Sleep(time.Minute) // the retry delay
+		time.Sleep(time.Minute) // wait until the failed certificate renewal is retried
 		fresh := f.nodes["n2"].cert()
 		if fresh == old || time.Until(fresh.Leaf.NotAfter) < ca.NodeTTL-2*time.Minute {
 			t.Errorf("certificate until %v, now %v", fresh.Leaf.NotAfter, time.Now())
@@ -189,7 +189,7 @@ func TestForwardedNodeRegistrationMustBeSignedByTheRegisteringNode(t *testing.T)
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	// n2 forwards to the leader
+	// The follower n2 forwards n3's correctly signed request to the leader.
 	if err := f.nodes["n3"].Call(t.Context(), "n2", callRegisterStart, signed("n3", start), new(emptyMessage)); err != nil {
 		t.Error(err)
 	}

@@ -26,9 +26,10 @@ const (
 // leadership of a node that is unfit for it.
 type leaderMaintenance struct {
 	*leaderTerm
-	repairsCheckedAt            time.Duration
-	indexesRecordedAt           time.Duration
-	leadershipTransferAttempted bool              // a leadership transfer was tried since this node became drained or full
+	repairsCheckedAt  time.Duration
+	indexesRecordedAt time.Duration
+	// True if this node has tried to give up the leadership since it began draining or its disk filled up.
+	leadershipTransferAttempted bool
 	lastErrors                  map[string]string // the last error logged for each step, to avoid repeating it
 }
 
@@ -113,7 +114,8 @@ func (m *leaderMaintenance) propose(ctx context.Context, step string, cmd comman
 	return err
 }
 
-// raiseFeatureLevel raises the cluster's feature level to the highest level that all nodes support.
+// raiseFeatureLevel raises the cluster's feature level, the version number that enables newer Raft commands, to the
+// highest level that all nodes support.
 func (m *leaderMaintenance) raiseFeatureLevel(ctx context.Context, view *state.View) {
 	info, ok := view.Cluster()
 	nodes := view.Nodes()
@@ -168,7 +170,9 @@ func (m *leaderMaintenance) recordRaftIndexes(ctx context.Context, view *state.V
 	}
 	m.indexesRecordedAt = now
 	if len(view.Nodes()) == 1 {
-		return // the record would be rolled back together with the only disk
+		// With a single node, restoring its disk would also roll back the recorded index, so it would detect
+		// nothing.
+		return
 	}
 
 	indexes := map[string]uint64{}
@@ -180,7 +184,8 @@ func (m *leaderMaintenance) recordRaftIndexes(ctx context.Context, view *state.V
 		}
 	}
 	if len(indexes) > 0 {
-		_ = m.propose(ctx, "record the Raft indexes", &command.RecordRaftIndexes{RaftIndex: indexes}) // retried later
+		// An error is ignored, because a later round tries again.
+		_ = m.propose(ctx, "record the Raft indexes", &command.RecordRaftIndexes{RaftIndex: indexes})
 	}
 }
 

@@ -44,7 +44,7 @@ type renewRequest struct {
 	Missing   []string          `json:"missing,omitempty"`
 	Checksums []state.Checksums `json:"checksums,omitempty"` // the latest checksums of the node's state
 
-	// ID of the leader's term in which the node sent its earlier reports
+	// TermID identifies the leader term that received the node's earlier tenant reports, which Reports only updates.
 	TermID  string         `json:"term_id,omitempty"`
 	Reports []TenantReport `json:"reports,omitempty"` // the reports that have changed since the last renewal
 }
@@ -65,7 +65,8 @@ type TenantReport struct {
 	Repairing  bool                `json:"repairing,omitempty"`   // the journal replica is damaged and is being repaired
 	StartError string              `json:"start_error,omitempty"` // why the worker fails to start
 	Damage     string              `json:"damage,omitempty"`      // damage found in a journal that has no other replica
-	// Some upstreams that are skipped after failures, as PROVIDER/MODEL.
+	// CoolingDown lists up to eight upstream models, as PROVIDER/MODEL, that the worker avoids because they have
+	// recently failed.
 	CoolingDown []string `json:"cooling_down,omitempty"`
 }
 

@@ -58,7 +58,8 @@ func TestDrainMovesTenantsOneAtATimeAndTransfersLeadership(t *testing.T) {
 	})
 }
 
-// The test also checks that the tenants do not move back as soon as disk space is freed.
+// A leader whose disk is full must hand its tenants and the leadership to other nodes. The tenants must not move
+// back as soon as disk space is freed.
 func TestLeaderWithFullDiskGivesUpTenantsAndLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
@@ -111,7 +112,7 @@ func TestTenantsFailOverWhenDrainingNodeDiesMidMove(t *testing.T) {
 	})
 }
 
-// A tenant that cannot be released must not prevent the other tenants from being drained.
+// A tenant whose worker cannot be stopped must not prevent the other tenants from moving off a draining node.
 func TestFailedMoveIsRetriedLaterWithoutBlockingOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)

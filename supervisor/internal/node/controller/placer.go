@@ -28,8 +28,8 @@ type tenantPlacer struct {
 	// The following four fields record the result of the previous check.
 	expiredNodes         []string // nodes whose lease had expired
 	nodesMissingRenewals []string // nodes without a recent renewal
-	nodesRev             uint64   // revision of the node list
-	stateIndex           uint64   // Raft index of the state
+	nodesRev             uint64   // revision of the cluster's node list at the previous check
+	stateIndex           uint64   // Raft index of the cluster state at the previous check
 
 	placementDue bool          // true if some tenant may have to be assigned to a node
 	retryAt      time.Duration // when to retry the tenants that could not be placed; 0 if there are none

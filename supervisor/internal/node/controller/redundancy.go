@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// addRedundancyStatus adds to status which replicated items are missing on each node. It also lowers the
-// failure tolerance: if only one live node still has an item, no further node may fail.
+// addRedundancyStatus adds to status which replicated items (files, secrets and journals) are missing on each node.
+// It also lowers the failure tolerance: if only one live node still has an item, no further node may fail.
 func (l *leaderTerm) addRedundancyStatus(status *wire.ClusterStatus, input placement.Input) {
 	missingSomewhere := map[string]bool{}
 	for i := range status.Nodes {

@@ -27,7 +27,8 @@ type reportTracker struct {
 	collectedAt  time.Time
 	current      map[bulkhead.TenantID]TenantReport
 	missingItems []string
-	termID       string                             // the leader term that acknowledged the reports
+	// ID of the leader term in which the reports in the field acknowledged were received.
+	termID       string
 	acknowledged map[bulkhead.TenantID]TenantReport // the reports that the leader has received
 }
 

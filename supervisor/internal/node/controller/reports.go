@@ -19,7 +19,7 @@ const loadAverageWindow = 10 * time.Minute
 type reportStore struct {
 	mu             sync.Mutex
 	nodes          map[string]*nodeReport
-	loads          map[bulkhead.TenantID]float64 // moving average of the requests in flight
+	loads          map[bulkhead.TenantID]float64 // moving average of each tenant's number of requests in flight
 	loadsUpdatedAt time.Duration
 }
 

@@ -162,8 +162,8 @@ func serveAdmin(server *http.Server, listener net.Listener) error {
 	return fmt.Errorf("serve the admin port: %w", err)
 }
 
-// localDataPlane implements admin.DataPlane. It waits only for workers, because the key table is
-// updated before a command returns; see cluster.Config.OnApply.
+// localDataPlane implements admin.DataPlane. It waits only for workers to apply a change, because the table of API
+// keys is updated before a command returns; see cluster.Config.OnApply.
 type localDataPlane struct{ tenants *tenants.Manager }
 
 // Await implements admin.DataPlane.

@@ -37,7 +37,7 @@ type auditLog struct {
 	auditedMismatchDigests sync.Map // set of the plugin digests that recordDigestMismatch has recorded
 }
 
-// signingKey returns the cluster's signer for checkpoints, statements and certificates, and the
+// signingKey returns the cluster's signer for log checkpoints, billing statements and erasure certificates, and the
 // matching verifier key.
 func (n *Node) signingKey() (signer note.Signer, verifierKey string, err error) {
 	signer, err = n.secretBox.AuditSigner(n.cfg.Cluster.Name)
@@ -101,7 +101,8 @@ func (n *Node) areAuditFilesReplicated(ctx context.Context, files []command.Audi
 	for _, file := range files {
 		items = append(items, wire.AuditFileItem(file.SHA256))
 	}
-	// Time 0 skips the wait for the nodes' reports, which the audit store does itself.
+	// A registration time of 0 skips the delay in which nodes can report the files as missing, because the audit
+	// store has already waited for that.
 	return n.newMajorityReplicationCheck(ctx)(0, items...)
 }
 
@@ -154,7 +155,8 @@ func (a *auditLog) recordDigestMismatch(adapter, digest string) {
 	defer cancel()
 	event := audit.Event{Action: auditlog.ActionForged, Object: adapter + " " + digest, Result: audit.Denied}
 	if err := a.recordNodeEvent(ctx, event); err != nil {
-		a.auditedMismatchDigests.Delete(digest) // the next start of the plugin tries again
+		// Forget the digest, so that the next start of the plugin retries recording the event.
+		a.auditedMismatchDigests.Delete(digest)
 	}
 }
 

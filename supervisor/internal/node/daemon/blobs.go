@@ -159,7 +159,8 @@ func (n *Node) tenantMayOwnFiles(tenant string) bool {
 	return ok && !tenants.Erasing(view, t)
 }
 
-// mayOwnWeights reports whether owner is the platform or a tenant that may own files.
+// mayOwnWeights reports whether model weight files may be kept for owner: it must be the platform, or a tenant that
+// exists and is not being erased.
 func (n *Node) mayOwnWeights(owner string) bool {
 	return owner == weights.OwnerDir("") || n.tenantMayOwnFiles(owner)
 }

@@ -58,7 +58,7 @@ type Node struct {
 	version   string
 	socketDir string // directory of the workers' Unix sockets
 
-	// Secrets.
+	// The following fields hold the keys that encrypt the cluster's secrets.
 	keySource seal.Source // location of the cluster key
 	secretBox *seal.Box
 	keyShares *keyShares

@@ -73,7 +73,7 @@ func (n *Node) openDataPort() error {
 // DataAddr returns the address of the inference API.
 func (n *Node) DataAddr() net.Addr { return n.gateway.Addr() }
 
-// gatewayDeps holds the components that the gateway depends on.
+// gatewayDeps holds the components that newGateway needs to create the HTTP server of the inference API.
 type gatewayDeps struct {
 	keys           gateway.Keys
 	tokens         gateway.Tokens // nil if no identity provider is configured
@@ -129,7 +129,7 @@ func newGateway(cfg *configs.Server, deps gatewayDeps) (*gateway.Gateway, error)
 	return gw, nil
 }
 
-// apiKeys implements gateway.Keys with the key table.
+// apiKeys implements gateway.Keys. It looks up clients' API keys in the node's in-memory table of key hashes.
 type apiKeys struct {
 	table *keytable.Table
 	ready func() bool

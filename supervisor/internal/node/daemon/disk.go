@@ -16,7 +16,8 @@ import (
 const (
 	diskCheckInterval = time.Second
 
-	// defaultMinFree is the default of journal.min_free. Workers and the replica store use the same.
+	// defaultMinFree is the default of the setting journal.min_free: the free disk space in bytes below which
+	// journals accept no more records. Workers and the replica store have the same default.
 	defaultMinFree = 256 << 20
 )
 

@@ -67,7 +67,7 @@ func (n *Node) openGPUDriver() error {
 	return nil
 }
 
-// chargeRequest is the input of callChargeSlice.
+// chargeRequest asks another node to bill one of its tenants for GPU slice time; see callChargeSlice.
 type chargeRequest struct {
 	Tenant bulkhead.TenantID  `json:"tenant"`
 	Usage  control.SliceUsage `json:"usage"`
@@ -82,7 +82,8 @@ func (n *Node) chargeSliceUsage(ctx context.Context, tenant bulkhead.TenantID, u
 	return n.tenants.Charge(ctx, tenant, usage)
 }
 
-// handleSliceUsageCharge handles callChargeSlice.
+// handleSliceUsageCharge handles callChargeSlice: it bills a tenant of this node for the time in which it held a
+// GPU slice.
 func (n *Node) handleSliceUsageCharge(ctx context.Context, req chargeRequest) (struct{}, error) {
 	return struct{}{}, n.tenants.Charge(ctx, req.Tenant, req.Usage)
 }

@@ -170,7 +170,8 @@ func (n *Node) openCluster(ctx context.Context) error {
 	n.transport.HandleCall(callTransferLeader, jsonHandler(n.handleLeadershipTransfer))
 
 	if n.isSoleMember() {
-		return n.checkClusterKey() // the state is complete, so there is no need to wait for the lease
+		// This node's state is already up to date, so the key can be checked before the node has a lease.
+		return n.checkClusterKey()
 	}
 	if err := n.cfg.Cluster.CheckAdvertise(); err != nil {
 		return &exitError{fmt.Errorf("this node depends on other members, or its Raft log is missing: %w", err), exitBadConfig}

@@ -109,7 +109,8 @@ func collectSliceMetrics(out metricSink, loads []gpuslice.Load) {
 	}
 }
 
-// collectCardinalityMetrics exports a series for each tenant that has reached the cardinality limit.
+// collectCardinalityMetrics exports a series for each tenant that has reached its limit on distinct combinations of
+// usage records.
 func collectCardinalityMetrics(out metricSink, atLimit []bulkhead.TenantID) {
 	for _, tenant := range atLimit {
 		out.gauge("usage_cardinality_limit_reached", "1 if the tenant's usage has more distinct names today than the ledger stores.",

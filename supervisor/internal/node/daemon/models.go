@@ -26,7 +26,7 @@ func (n *Node) openModels() error {
 	return nil
 }
 
-// modelsRequest is the input of callModelStatus.
+// modelsRequest asks a node for the status of a tenant's hosted models; see callModelStatus.
 type modelsRequest struct {
 	Tenant   bulkhead.TenantID `json:"tenant"`
 	OutputOf string            `json:"output_of"` // model whose server output to include; may be empty

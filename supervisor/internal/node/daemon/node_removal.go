@@ -19,7 +19,7 @@ import (
 // attempts, because its node keeps trying to start the worker.
 const maxDropLostReplicasAttempts = 20
 
-// Remove implements admin.Membership. Without dropReplicasOfJournalsWithoutQuorum it fails with replicas_at_risk if a
+// Remove implements admin.Membership. Unless acceptLoss is set, it fails with replicas_at_risk if a
 // journal would lose its quorum, or if the node holds the last intact replica of any item.
 func (a *clusterAdmin) Remove(ctx context.Context, opID, node string, acceptLoss bool) error {
 	if !acceptLoss {
@@ -32,7 +32,7 @@ func (a *clusterAdmin) Remove(ctx context.Context, opID, node string, acceptLoss
 		return err
 	}
 
-	// Accepting the loss may be repeated after the node has been removed.
+	// A request with acceptLoss may be a retry, so it is not an error if the node has already been removed.
 	refusal, refused := errors.AsType[*bulkhead.Error](err)
 	alreadyRemoved := refused && refusal.Code == bulkhead.CodeNodeRemoved
 	if err != nil && !alreadyRemoved {

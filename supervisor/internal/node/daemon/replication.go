@@ -55,7 +55,7 @@ func (n *Node) openReplicaStore() error {
 
 // fenceWorker stops the tenant's worker on this node if its epoch is older than epoch, which began
 // on another node. It first waits until this node's state has reached that epoch. If the tenant has
-// started a new log by then, the files of the old log are deleted, and deleted is true.
+// started a new journal by then, the files of the old journal are deleted, and deleted is true.
 func (n *Node) fenceWorker(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) (deleted bool, err error) {
 	changed, stop := n.cluster.Watch()
 	defer stop()

@@ -135,7 +135,7 @@ func (a snapshotAdmin) restoreOnLeader(ctx context.Context, r io.Reader) error {
 	return err
 }
 
-// handleRestore handles callRestoreSnapshot.
+// handleRestore handles callRestoreSnapshot: on the leader, it restores a snapshot that another node has sent.
 func (n *Node) handleRestore(ctx context.Context, peer string, snapshot io.Reader) (any, error) {
 	n.log.Warn("restoring a snapshot", zap.String("from", peer))
 	err := n.cluster.RestoreSnapshot(ctx, snapshot)

@@ -42,7 +42,7 @@ func signInOptions(access configs.Access) wire.SignIn {
 	var options wire.SignIn
 	for _, issuer := range access.Issuers {
 		if len(issuer.Audiences.Admin) == 0 {
-			continue // this issuer is for the data plane only
+			continue // this issuer's tokens are only for inference requests, not for the admin API
 		}
 		provider := wire.SignInProvider{
 			Name:       issuer.Issuer,

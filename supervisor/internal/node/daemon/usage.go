@@ -38,7 +38,8 @@ func queriedTenants(query ledger.Query) []bulkhead.TenantID {
 	return query.AllowedTenants
 }
 
-// flushTimeout returns how long a report waits for workers, and then again for the ledger.
+// flushTimeout returns how long a usage report waits for workers to send their pending usage records. The report
+// then waits as long again for the ledger to commit them.
 func (n *Node) flushTimeout() time.Duration {
 	return min(n.cfg.Worker.ReceiptInterval/2, maxFlushTimeout)
 }
@@ -84,7 +85,8 @@ func (n *Node) flushLocalWorkers(ids []bulkhead.TenantID) map[bulkhead.TenantID]
 	return n.tenants.Flush(ctx, ids)
 }
 
-// handleFlush handles callFlushUsage.
+// handleFlush handles callFlushUsage: it makes the tenants' workers on this node send their pending usage records,
+// and returns the sequence number of each worker's last record.
 func (n *Node) handleFlush(_ context.Context, ids []bulkhead.TenantID) (map[bulkhead.TenantID]uint64, error) {
 	return n.flushLocalWorkers(ids), nil
 }

@@ -106,7 +106,8 @@ func newLocalCluster(opts Options) (*localCluster, error) {
 	return c, nil
 }
 
-// checkDataFormats refuses data of an earlier build before anything is written next to it.
+// checkDataFormats returns an error if a node's data directory has the format of an incompatible Bulkhead version.
+// It runs before anything is written.
 func (c *localCluster) checkDataFormats() error {
 	if err := daemon.CheckDataDir(c.dataDir); err != nil {
 		return err

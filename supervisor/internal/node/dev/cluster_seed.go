@@ -83,7 +83,8 @@ func (c *localCluster) createKey(ctx context.Context, key demoKey) (string, erro
 	return created.Key, err
 }
 
-// printBanner prints the nodes' addresses and how to get started. Parts that fail are left out.
+// printBanner prints the nodes' addresses and how to get started. Information that cannot be fetched from the
+// cluster is left out.
 func (c *localCluster) printBanner(ctx context.Context) {
 	for _, node := range c.nodes {
 		fmt.Fprintf(c.out, "bulkhead dev: %s: data plane %s/v1, admin %s, pid in %s\n",

@@ -33,7 +33,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// fakeProgramStateDir is the directory in which the fake bulkhead program keeps lists, one file each.
+// fakeProgramStateDir is the directory in which the fake bulkhead program keeps its state: named lists of lines,
+// one file per list.
 type fakeProgramStateDir string
 
 func (s fakeProgramStateDir) appendToList(list, line string) {

@@ -29,7 +29,7 @@ type demoClient struct {
 	url          string
 	apiKey       string
 	meanPause    time.Duration // average pause between two requests
-	outputTokens int           // length of each response
+	outputTokens int           // number of tokens to request in each response
 
 	servedRequests, limitedRequests, failedRequests atomic.Int64
 }

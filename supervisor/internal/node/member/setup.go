@@ -99,10 +99,11 @@ func (s Setup) alreadyMemberError(identity *Identity) error {
 // unless join is set.
 func (s Setup) openRaft(ctx context.Context, join bool) (*cluster.Node, error) {
 	node, err := cluster.Open(ctx, cluster.Config{
-		NodeID:   s.Config.NodeID,
-		Dir:      RaftDir(s.Config.DataDir),
-		Join:     join,
-		FailStop: func(error) {}, // the failed operation returns the error
+		NodeID: s.Config.NodeID,
+		Dir:    RaftDir(s.Config.DataDir),
+		Join:   join,
+		// No need to stop the process: the Raft operation that failed also returns the error to its caller.
+		FailStop: func(error) {},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open cluster state: %w", err)
@@ -292,10 +293,11 @@ func (s Setup) describeNode() (command.Node, error) {
 // ReplicaStoreConfig returns the configuration of the store for the node's journal replicas.
 func ReplicaStoreConfig(cfg configs.Server) replica.StoreConfig {
 	return replica.StoreConfig{
-		Node:     cfg.NodeID,
-		MetaDir:  ReplicaDir(cfg.DataDir),
-		MinFree:  int64(cfg.Journal.MinFree),
-		MaxBytes: int64(cfg.Journal.Quota + cfg.Journal.Segment), // replicas delete old segments later than the worker
+		Node:    cfg.NodeID,
+		MetaDir: ReplicaDir(cfg.DataDir),
+		MinFree: int64(cfg.Journal.MinFree),
+		// Allow one extra journal file, because replicas delete old files later than the worker does.
+		MaxBytes: int64(cfg.Journal.Quota + cfg.Journal.Segment),
 		Dir: func(t bulkhead.TenantID) string {
 			return filepath.Join(cfg.DataDir, "tenants", string(t), "data", "journal")
 		},

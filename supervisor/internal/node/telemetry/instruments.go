@@ -115,7 +115,8 @@ func (t *Telemetry) End(
 // Report records the traces and measurements in a JSON-encoded control.Report from the tenant's
 // worker. It ignores malformed parts.
 func (t *Telemetry) Report(tenant bulkhead.TenantID, raw []byte) {
-	// A report with this many small values would take far more memory decoded than as JSON.
+	// The commas approximate the number of JSON values. Ignore a report with too many, because decoding it would
+	// take far more memory than its JSON does.
 	if bytes.Count(raw, []byte(",")) > control.MaxReport/12 {
 		return
 	}

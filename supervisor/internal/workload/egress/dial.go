@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// connect returns a connected socket of the provider's target.
+// connect returns a socket that is connected to t, the upstream address or hosted model of the named provider.
 func (c *Config) connect(ctx context.Context, provider string, t Target) (*os.File, error) {
 	if t.Hosted {
 		if c.Hosted == nil {

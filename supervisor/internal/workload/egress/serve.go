@@ -98,7 +98,7 @@ func readError(err error) error {
 	return nil // The worker has exited, or Serve was canceled.
 }
 
-// session holds the state of one call of Serve.
+// session holds the state of Tenant.Serve while it handles one worker's requests for connections and plugins.
 type session struct {
 	tenant  *Tenant
 	conn    *control.BrokerConn

@@ -62,7 +62,7 @@ func newUpstream(t *testing.T) upstream {
 	return u
 }
 
-// testBroker is a running broker together with a real worker-side client.
+// testBroker is a running egress broker, which opens connections for a worker, together with a real worker-side client.
 type testBroker struct {
 	*Tenant
 	client      *control.Broker

@@ -120,7 +120,8 @@ type usageMeter struct {
 	Due      []control.SliceUsage `json:"due,omitempty"` // completed intervals that are not charged yet, oldest first
 
 	intervalStart, intervalEnd time.Duration // start and end of Open, on Config.Clock
-	// Which of the node's leases was held at intervalEnd; 0 if the next interval must not start there.
+	// leaseNum is Manager.currentLeaseNum as of intervalEnd. If it has changed since, the node was without a lease
+	// in between, and that time is not billed. 0 also marks such a gap.
 	leaseNum uint64
 	// True while a goroutine sends the intervals in Due to the worker for billing.
 	charging         bool
@@ -165,7 +166,7 @@ func (m *usageMeter) stop() {
 	m.leaseNum = 0
 }
 
-// now returns the time in whole milliseconds, so that intervals add up.
+// now returns the time in whole milliseconds, so that billed intervals add up without rounding errors.
 func (m *Manager) now() time.Duration { return m.cfg.Clock.Now().Truncate(time.Millisecond) }
 
 // recordReservationUsage extends a reservation's metered time to at, a moment at which its slice was known to be

@@ -59,8 +59,8 @@ func (m *Manager) binding(view *state.View, id claimID) command.BindSlice {
 	return command.BindSlice{}
 }
 
-// Reasons for which a claim is ineligible for a slice. A stored binding that gives one of these reasons must
-// be checked again, because the reason may no longer hold.
+// Reasons for which a claim (a tenant's request for a GPU slice) may not have a slice on this node. A stored
+// binding that gives one of these reasons must be checked again, because the reason may no longer hold.
 const (
 	reasonOtherNode    = "this node does not run the tenant"
 	reasonSuspended    = "the tenant is suspended"
@@ -124,8 +124,9 @@ func (m *Manager) bindCommandIfChanged(ref manifest.Ref) *command.BindSlice {
 	return current
 }
 
-// desiredBinding computes the binding of the claim o. It returns nil if the binding is not known
-// yet, cannot have changed, or is another node's responsibility. m.mu must be held.
+// desiredBinding computes the binding of the SliceClaim o: the record of which GPU slice is allocated to it. It
+// returns nil if the binding is not known yet, cannot have changed, or is another node's responsibility. m.mu must
+// be held.
 func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.BindSlice {
 	id, c := claimID{o.Tenant, o.Name}, o.Spec.(*manifest.SliceClaim)
 	b := &command.BindSlice{Tenant: id.Tenant, Claim: id.Claim, Node: m.cfg.Node, State: "pending"}

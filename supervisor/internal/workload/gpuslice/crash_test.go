@@ -94,10 +94,11 @@ type crashEnv struct {
 
 	mu            sync.Mutex
 	violations    error                       // all invariant violations so far
-	rejectCharges bool                        // workers reject charges
+	rejectCharges bool                        // if true, the simulated workers refuse to record billed GPU time
 	charges       map[string][]recordedCharge // charges that workers have recorded, by meter.Sequence
-	placements    map[string][]placementEvent // history of placements by claim
-	crashTimes    []time.Time                 // times at which supervisors were killed
+	// For each claim, the history of the GPU partitions that were allocated to it.
+	placements map[string][]placementEvent
+	crashTimes []time.Time // times at which supervisors were killed
 }
 
 type recordedCharge struct {
@@ -155,7 +156,7 @@ func (w *crashEnv) startSupervisor(dir string) {
 	w.supervisorRun = l
 }
 
-// perform executes one action.
+// perform executes one randomly generated step of the crash test.
 func (w *crashEnv) perform(a crashTestAction) {
 	l := w.supervisorRun
 	l.scheduleKill(a.Kill, a.After)
@@ -163,14 +164,15 @@ func (w *crashEnv) perform(a crashTestAction) {
 	case "claim":
 		w.propose(&command.Apply{Upsert: []manifest.Object{claim("acme", a.Claim, a.Spec)}})
 	case "delete":
-		// The claim may not exist.
+		// The error is ignored, because the randomly chosen claim may not exist.
 		w.cluster.Propose(context.Background(), &command.Apply{Delete: []manifest.Ref{claimID{"acme", a.Claim}.ref()}})
 	case "serve":
 		l.servers.Go(func() { l.simulateModelServer(a.Claim, a.Pause/2, a.Kill%2 == 0) })
 	case "foreign":
 		p := gputest.Devices("n1", "H200")[0].Profiles[2]
 		at := gpu.SlicePlacement{GPU: w.gpuUUID(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
-		if in, err := w.sim.CreateForeign(at); err == nil { // The placement may be occupied.
+		// Creating the instance fails harmlessly if that part of the GPU is occupied.
+		if in, err := w.sim.CreateForeign(at); err == nil {
 			w.foreignInstances[in.UUID] = at
 		}
 	case "wipe":

@@ -228,7 +228,8 @@ func (s *fixture) expectRevoked(got *Slice) {
 	}
 }
 
-// expectBinding checks the state and a part of the reason of a claim's binding, and returns the binding.
+// expectBinding returns the cluster's record of the GPU slice allocated to a claim. It fails the test unless the
+// record has the given state and its explanation contains reason.
 func (s *fixture) expectBinding(claim, state, reason string) command.BindSlice {
 	s.Helper()
 	s.waitIdle()

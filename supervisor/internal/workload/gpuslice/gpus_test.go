@@ -75,7 +75,8 @@ var reconcileCases = []struct {
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 		time.Sleep(1500 * time.Millisecond)
 		s.expectBinding("a", "lost", "the placement is taken")
-		s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse) // The partial instance must be destroyed first.
+		// The half-created MIG instance must be destroyed before a new one is created; make that fail once.
+		s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse)
 		time.Sleep(20 * time.Second)
 		s.expectOnlyInstance("a")
 	}},

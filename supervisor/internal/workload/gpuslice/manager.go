@@ -48,8 +48,9 @@ type Config struct {
 // Manager divides a node's GPUs, CPU and memory into slices for model servers, and meters their use. It is
 // safe for concurrent use.
 type Manager struct {
-	cfg             Config
-	leaseCount      atomic.Uint64 // number of leases that the node has held
+	cfg Config
+	// Number of times that the node has acquired its lease, the permission to serve tenants.
+	leaseCount      atomic.Uint64
 	currentLeaseNum atomic.Uint64 // value of leaseCount when the node acquired its current lease; 0 while it has none
 	wakeBindLoop    chan struct{} // wakes bindLoop
 	wakeGPUPoller   chan struct{} // wakes reconcileGPUs

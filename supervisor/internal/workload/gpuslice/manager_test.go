@@ -88,7 +88,8 @@ func TestGPUSliceTimeIsBilledToTheMillisecond(t *testing.T) {
 	})
 }
 
-// Without a lease, the tenants may have moved to another node. Running servers keep their slices.
+// While a node has no lease, its tenants may have moved to another node, so it must not allocate or bill GPU
+// slices. Model servers that are already running keep their slices.
 func TestNodeWithoutClusterLeaseNeitherAllocatesNorBillsGPUSlices(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))

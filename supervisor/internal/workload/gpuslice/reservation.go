@@ -69,7 +69,8 @@ func (m *Manager) reservationFor(id claimID) *reservation {
 	return nil
 }
 
-// bindingState returns the state and the reason to report in r's binding. m.mu must be held.
+// bindingState returns the status of r's GPU slice and its explanation, to be published in the cluster state. m.mu
+// must be held.
 func (m *Manager) bindingState(r *reservation) (state, reason string) {
 	reason = r.lostReason
 	if reason == "" && r.Placement.GPU != "" {
@@ -106,7 +107,7 @@ func (m *Manager) markLost(r *reservation, reason string) {
 	}
 }
 
-// retire ends a reservation that its claim no longer needs. m.mu must be held.
+// retire marks the GPU resources reserved in r as no longer needed, so that they are torn down. m.mu must be held.
 func (m *Manager) retire(r *reservation) {
 	m.recordReservationUsage(r, m.now())
 	m.revoke(r)
@@ -129,7 +130,8 @@ func (m *Manager) allocations() (taken []gpu.Allocation) {
 	for _, r := range m.reservations {
 		t := gpu.Allocation{Tenant: string(r.Tenant), Claim: r.Claim, Exclusive: r.Exclusive, SlicePlacement: r.Placement}
 		if r.Retired {
-			// Without an owner, a slice that is being torn down counts as occupied even for its own claim.
+			// Clear the claim's name, so that a slice that is being torn down counts as occupied even when its own
+			// claim is placed again.
 			t.Claim = ""
 		}
 		taken = append(taken, t)

@@ -30,7 +30,7 @@ func (m *Manager) planSteps() (steps []gpuStep, wait time.Duration) {
 	defer m.mu.Unlock()
 	wait = pollInterval
 	if m.syncedIndex == 0 || m.currentLeaseNum.Load() == 0 {
-		return nil, wait // The desired state is unknown.
+		return nil, wait // Change nothing, because the node does not know yet which MIG instances it should have.
 	}
 	for gpuID := range m.consecutiveFaultsByGPU {
 		if m.failedGPUs[gpuID] == "" {

@@ -12,7 +12,8 @@ import (
 
 const (
 	startupProbeInterval = 25 * time.Millisecond // time between probes of a server that is starting
-	// Delay before retrying a start that lacked its slice or weights, unless a request arrives.
+	// Delay before a model server is started again after its GPU slice or weight files were unavailable. A request
+	// ends the delay early.
 	dependencyRetryDelay         = 30 * time.Second
 	drainPollInterval            = 50 * time.Millisecond // time between checks for running requests while draining
 	stopGrace                    = 10 * time.Second      // time between SIGTERM and killing the sandbox
@@ -170,7 +171,7 @@ func (s *server) checkGPUMemory(ctx context.Context, p desiredServerConfig) erro
 	}
 	load, err := s.manager.cfg.Driver.Sample(ctx, []string{s.slice.UUID})
 	if err != nil || len(load) != 1 || load[0].MemoryBytes < 0 {
-		return nil // The memory use is unknown.
+		return nil // The driver does not report the memory use, so the check is skipped.
 	}
 	if used := load[0].MemoryBytes; used < p.weights.Bytes() {
 		return fmt.Errorf("the server runs on the CPU: the weights have %d MiB, but only %d MiB of GPU memory is in use",

@@ -48,9 +48,10 @@ type server struct {
 	close   context.CancelCauseFunc // stops the server permanently
 
 	// Only the goroutine of run uses these fields.
-	slice             *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
-	claimName         string          // name of the claim from which the slice comes
-	sliceRelinquished bool            // true if the resources reserved for this model were freed for other models
+	slice *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
+	// Name of the SliceClaim, the tenant's request for GPU resources, that provides the slice.
+	claimName         string
+	sliceRelinquished bool // true if the resources reserved for this model were freed for other models
 
 	mu          sync.Mutex // protects the following fields
 	desired     desiredServerConfig
@@ -134,7 +135,8 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 	if s.missingSliceOrWeights {
 		s.retryAt = time.Time{}
 	}
-	if s.waitingRequests == 1 || s.missingSliceOrWeights { // Otherwise run has already been woken.
+	// Wake the goroutine in s.run, unless an earlier waiting request has already done so.
+	if s.waitingRequests == 1 || s.missingSliceOrWeights {
 		s.notifyChanged()
 	}
 	for {

@@ -88,7 +88,8 @@ func (t cgroupTree) lockControllerName() string {
 	return ""
 }
 
-// createSpawnerCgroups creates and locks this spawner's instance directory below each of bases.
+// createSpawnerCgroups creates and locks a cgroup directory for this spawner process below each of the directories
+// in bases.
 func (t *cgroupTree) createSpawnerCgroups(bases map[string]string) error {
 	key := t.lockControllerName()
 	baseLock, err := lockCgroupBaseDir(bases[key])
@@ -141,9 +142,9 @@ func (t *cgroupTree) createSpawnerCgroups(bases map[string]string) error {
 	return unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 }
 
-// lockCgroupBaseDir takes the lock that serializes the creation and removal of instances below base. The
+// lockCgroupBaseDir takes the lock that serializes the creation and removal of spawners' cgroups below base. The
 // lock is held until the returned file is closed. It is taken on the parent directory, because
-// base itself is removed together with its last instance.
+// base itself is removed together with the last of these cgroups.
 func lockCgroupBaseDir(base string) (*os.File, error) {
 	baseLock, err := os.Open(filepath.Dir(base))
 	if err != nil {

@@ -232,7 +232,7 @@ func dupToHigherFD(binary *os.File, top int) (int, error) {
 	return unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, top+room)
 }
 
-// sysProcAttr returns the namespaces and credentials for a process of the tenant with this UID slot.
+// sysProcAttr returns the namespaces and credentials for a tenant's process. slot is the tenant's offset from BaseUID.
 func (h hostFeatures) sysProcAttr(slot uint32) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	uid, gid := h.uidAndGID(slot)
@@ -252,7 +252,8 @@ func (h hostFeatures) sysProcAttr(slot uint32) *syscall.SysProcAttr {
 	return attr
 }
 
-// uidAndGID returns the host's UID and GID for a tenant's UID slot.
+// uidAndGID returns the UID and GID on the host under which a tenant's processes run. slot is the tenant's offset
+// from BaseUID.
 func (h hostFeatures) uidAndGID(slot uint32) (uid, gid int) {
 	if h.hasPerTenantUIDs {
 		return BaseUID + int(slot), BaseUID + int(slot)

@@ -50,7 +50,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// withEscapeProgram builds the escape program, statically linked like the real worker, and calls run.
+// withEscapeProgram builds the test program that tries to break out of its sandbox, statically linked like the real
+// worker, and calls run.
 func withEscapeProgram(run func() int) (int, error) {
 	if sandboxEscapeProgram = os.Getenv(envEscapeProgram); sandboxEscapeProgram != "" {
 		return run(), nil

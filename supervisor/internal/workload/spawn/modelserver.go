@@ -35,8 +35,8 @@ type ServerSpec struct {
 	Log    *os.File // the server's stdout and stderr; the caller keeps ownership
 }
 
-// ServerUID returns the UID of the model servers of the tenant with this slot. That UID must be
-// able to read ServerSpec.Weights and ServerSpec.Read.
+// ServerUID returns the UID of the model servers of the tenant whose offset in the range of UIDs is slot. That UID
+// must be able to read ServerSpec.Weights and ServerSpec.Read.
 func (s *Spawner) ServerUID(slot uint32) int {
 	uid, _ := hostFeatures{hasPerTenantUIDs: s.hasTenantUIDs()}.uidAndGID(slot + modelServerUIDOffset)
 	return uid

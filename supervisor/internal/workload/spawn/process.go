@@ -21,7 +21,8 @@ type Limits struct {
 // after the call.
 type WorkerSpec struct {
 	Tenant bulkhead.TenantID
-	Slot   uint32   // the UID is BaseUID+Slot if the supervisor is root; a slot is never reused
+	// Unique, never reused number of the tenant; the worker's UID is BaseUID+Slot if the supervisor is root.
+	Slot   uint32
 	Dir    string   // absolute path of the tenant's existing directory; root/ and data/ are created in it
 	Env    []string // environment variables; they must contain no secrets, because the host can read them
 	Limits Limits

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// modelServerUIDOffset is added to a tenant's UID slot for its model servers, so that they do not run
+// modelServerUIDOffset is added to a tenant's Unix UID for its model servers, so that they do not run
 // with the UID of the tenant's worker.
 const modelServerUIDOffset = 1 << 24
 

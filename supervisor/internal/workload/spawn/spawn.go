@@ -19,7 +19,7 @@ import (
 var ErrClosed = errors.New("spawner has ended")
 
 // BaseUID is the first Unix UID of the range for tenants. If the supervisor is root, a tenant's worker runs as
-// BaseUID plus the tenant's slot number.
+// BaseUID plus a unique number that the cluster has assigned to the tenant (WorkerSpec.Slot).
 const BaseUID = 700000
 
 // Subcommand is the hidden subcommand of the supervisor's binary that runs [Main].

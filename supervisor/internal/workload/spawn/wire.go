@@ -22,7 +22,7 @@ const (
 // must be sent first, and only once.
 const (
 	opInit           = "init"     // probes the host; carries the worker binary
-	opStartWorker    = "worker"   // starts a worker; carries log, control, requests, queries, broker, replica and lease
+	opStartWorker    = "worker"   // starts a worker; carries the seven file descriptors listed in WorkerSpec
 	opStartPlugin    = "plugin"   // starts a plugin for the worker Process; carries the binary; returns stdout and stderr
 	opDescribePlugin = "describe" // runs a plugin in describe mode; carries the binary; returns reply.Output
 	opStartServer    = "server"   // starts a sandbox init process; carries its log and its socket

@@ -84,7 +84,7 @@ func (m *Manager) eraseFiles(ctx context.Context, id bulkhead.TenantID) error {
 	if err != nil {
 		return err
 	}
-	// Only an existing tenantEntry has to be told: one that is created later finds the erasure in the
+	// Only an existing tenantEntry has to be marked as erased: one that is created later finds the erasure in the
 	// replicated state.
 	if entry := m.existingEntry(id); entry != nil {
 		entry.lifecycle.setErased(true)

@@ -189,7 +189,8 @@ func TestDrainCommitsUsageRecordsLeftByEarlierWorkerProcess(t *testing.T) {
 	if n.hasUncommittedMarker() {
 		t.Fatal("drained with uncommitted receipts")
 	}
-	marker := filepath.Join(n.dir, "tenants", "acme", uncommittedUsageMarkerFile) // as left by a killed process
+	// A killed worker leaves this marker file behind.
+	marker := filepath.Join(n.dir, "tenants", "acme", uncommittedUsageMarkerFile)
 	if err := os.WriteFile(marker, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

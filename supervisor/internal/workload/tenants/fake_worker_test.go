@@ -151,7 +151,8 @@ func (p *fakeWorker) serve() int {
 				os.Exit(3)
 			case "no-response":
 			default:
-				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: "another/1"}) // a result that no caller awaits
+				// A billing result with an unknown ID, which the supervisor must ignore.
+				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: "another/1"})
 				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: h.ID, Error: h.Model})
 			}
 		case control.TypeDrain:

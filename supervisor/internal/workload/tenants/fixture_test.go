@@ -56,7 +56,7 @@ func (c *memoryCluster) Propose(_ context.Context, cmd command.Command) (any, er
 	return c.st.Apply(c.raftIndex, env)
 }
 
-// binarySpawner starts the test binary as a fakeWorker in the current mode.
+// binarySpawner starts the test binary as a fakeWorker. The field mode selects how that worker behaves.
 type binarySpawner struct {
 	mu      sync.Mutex
 	mode    string
@@ -222,7 +222,7 @@ func (n *managerFixture) assignToSelf() {
 	n.propose(&command.Assign{Moves: []command.Move{{Tenant: "acme", To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "r-n1"}}}}})
 }
 
-// changeOwner changes acme's configuration and returns its new revision.
+// changeOwner changes the owner of the test tenant acme, to cause a configuration change, and returns the new revision.
 func (n *managerFixture) changeOwner() uint64 {
 	n.Helper()
 	object := tenantObject("acme")

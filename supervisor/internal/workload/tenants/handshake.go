@@ -89,10 +89,11 @@ func (w *worker) sendStart(dataKey []byte) error {
 }
 
 // takeOverJournal begins an epoch, fails the journal over to this node and returns the Serve message. If a
-// replica has promised a newer epoch, because an older state was restored, it tries again with an epoch
+// replica has accepted a newer epoch, because an older state was restored, it tries again with an epoch
 // above that one. The state refuses any epoch that this node may not begin.
 func (w *worker) takeOverJournal(ctx context.Context, publicKey []byte, onEpoch func(bulkhead.Epoch)) (control.Serve, error) {
-	// Without replicas, only this file remembers the highest epoch across a restore.
+	// If the journal has no replicas, only the tenant's epoch file still has the highest epoch used after an older
+	// snapshot was restored.
 	after, _ := w.env.dirs.readEpoch(w.id)
 	for attempt := 1; ; attempt++ {
 		serve, err := w.beginEpoch(ctx, publicKey, after, onEpoch)

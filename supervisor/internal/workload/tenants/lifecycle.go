@@ -96,9 +96,11 @@ type lifecycle struct {
 	stateSince time.Time     // time of the last transition
 	changed    chan struct{} // closed and replaced at every transition
 
-	instance         *instance      // the current process while Serving or Draining, otherwise nil
-	cancelStart      func()         // cancels the start while Starting
-	startedAt        time.Time      // when the start began while Starting, later when the process became ready
+	instance    *instance // the current process while Serving or Draining, otherwise nil
+	cancelStart func()    // cancels the start while Starting
+	// In the state Starting, the time at which the start began; afterwards, the time at which the process became
+	// ready.
+	startedAt        time.Time
 	epoch            bulkhead.Epoch // epoch of the current or starting process; 0 until it has begun one
 	timer            *time.Timer    // idle timer while Serving, backoff while BackingOff, recovery while Crashed
 	waitingRequests  int            // number of requests that wait for the process
@@ -125,7 +127,8 @@ type lifecycle struct {
 	billedGPUSliceTime map[string]time.Duration
 }
 
-// instance is one process of a tenant and its usage. The fields are guarded by lifecycle.mu.
+// instance is one worker process of a tenant, with its count of open handles and the result of its last usage
+// flush. The fields are guarded by lifecycle.mu.
 type instance struct {
 	process     process
 	openHandles int       // number of WorkerHandles that are not released

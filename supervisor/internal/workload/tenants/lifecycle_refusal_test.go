@@ -18,7 +18,8 @@ func (l lifecycleFixture) requireRefusal(want *bulkhead.Error) {
 	}
 }
 
-// In every state, the process is killed and requests are refused until the node may serve again.
+// When the node may no longer serve a tenant, for example without a lease, the worker is killed whatever its state
+// is, and requests are refused until the node may serve again.
 func TestWorkerIsKilledWhileNodeMayNotServeTenant(t *testing.T) {
 	for name, c := range map[string]struct {
 		set  func(*lifecycle, bool)

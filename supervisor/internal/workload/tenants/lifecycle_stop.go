@@ -113,7 +113,7 @@ func (l *lifecycle) isSuspended() bool {
 }
 
 // setAssignedElsewhere records whether the tenant is no longer assigned to this node. If so, it kills
-// the process, whose records would not be acknowledged anymore.
+// the worker process, because the replicas would no longer acknowledge its journal writes.
 func (l *lifecycle) setAssignedElsewhere(elsewhere bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -196,7 +196,7 @@ func (l *lifecycle) stopForMove(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-	_ = l.waitForExit(context.Background()) // bounded by the grace period
+	_ = l.waitForExit(context.Background()) // needs no timeout, because the worker is killed after its grace period
 }
 
 // tryStopForMove begins to stop the process and returns nil, if no request is running or force is set.

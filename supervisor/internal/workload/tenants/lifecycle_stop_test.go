@@ -126,7 +126,8 @@ func TestRestartDelayDoublesUpToMaximum(t *testing.T) {
 		ran, want time.Duration
 	}{
 		{0, 0}, {0, minBackoff}, {0, 2 * minBackoff}, {0, 4 * minBackoff},
-		{time.Second, 4 * minBackoff}, // the run outlasted its delay, so the delay does not grow
+		// The worker ran longer than the previous restart delay, so the delay does not grow.
+		{time.Second, 4 * minBackoff},
 		{uptimeToResetBackoff, 0},
 	} {
 		if got := r.recordCrash(c.ran); got != c.want {

@@ -17,13 +17,13 @@ import (
 // fakeHost is a lifecycleHost whose processes the test controls. It runs in a synctest bubble.
 type fakeHost struct {
 	cfg              Config
-	idleTimeoutNanos atomic.Int64 // a time.Duration
+	idleTimeoutNanos atomic.Int64 // the time.Duration that idleTimeout returns
 
 	starts           chan *fakeStart // receives every start, which the test then completes
 	runningProcesses sync.WaitGroup
 }
 
-// fakeStart is a start in progress. The test completes it by sending to result.
+// fakeStart is a worker start in progress. The test completes it by sending to result.
 type fakeStart struct {
 	ctx     context.Context
 	result  chan error

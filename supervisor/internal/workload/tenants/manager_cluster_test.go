@@ -19,11 +19,12 @@ import (
 type fakeReplication struct {
 	unreplicated bool // makes Replicated return false
 
-	mu            sync.Mutex
-	calls         []string
-	failoverErr   error
-	promisedEpoch func() bulkhead.Epoch // returns the epoch that another replica has promised; may be nil
-	fenced        chan error            // makes Replicate return an error
+	mu          sync.Mutex
+	calls       []string
+	failoverErr error
+	// Returns the highest epoch (fencing number) that another replica has accepted; may be nil.
+	promisedEpoch func() bulkhead.Epoch
+	fenced        chan error // makes Replicate return an error
 }
 
 func newFakeReplication() *fakeReplication {
@@ -203,7 +204,8 @@ func TestWorkerIsKilledWhenTenantMovesAwayAndRestartedWhenItMovesBack(t *testing
 	if err := n.Recover(); err != nil {
 		t.Fatal(err)
 	}
-	n.waitForState(Hibernating) // committing the receipts is now up to the other node
+	// The worker is not restarted here, because the tenant's new node commits the remaining usage records.
+	n.waitForState(Hibernating)
 	if !n.hasUncommittedMarker() {
 		t.Error("the marker was removed although no receipts were committed")
 	}

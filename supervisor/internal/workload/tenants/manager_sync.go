@@ -72,7 +72,7 @@ func (m *Manager) syncEntry(entry *tenantEntry, view *state.View) {
 }
 
 // wakeTenantsWithWork starts the workers that have work to do without a request, among the given
-// tenants of this node. A tenant that last ran on another node may have unfinished attempts and
+// tenants of this node. A tenant that last ran on another node may have unfinished upstream requests and
 // uncommitted receipts in its journal. A tenant with learners (new, nonvoting replicas) has to copy its
 // journal to them.
 func (m *Manager) wakeTenantsWithWork(view *state.View, ids []bulkhead.TenantID) {
@@ -131,7 +131,8 @@ func (m *Manager) Uncommitted() ([]bulkhead.TenantID, error) {
 func (m *Manager) restartAfterRestore(view *state.View) {
 	m.cfg.Log.Warn("an older state was restored; restarting all workers", zap.Uint64("index", view.Index()))
 
-	// Write the markers first, so that the next supervisor starts the workers if this one stops now.
+	// First write the files that mark uncommitted usage, so that the workers are still started if the supervisor
+	// restarts now.
 	assigned := view.AssignedTo(m.cfg.Node)
 	var ranHere []bulkhead.TenantID
 	for _, id := range assigned {

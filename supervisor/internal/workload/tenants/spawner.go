@@ -19,7 +19,7 @@ type Spawner interface {
 // WorkerSpec describes the worker to start.
 type WorkerSpec struct {
 	Tenant bulkhead.TenantID
-	Slot   uint32 // the worker's uid is a base plus Slot
+	Slot   uint32 // unique number of the tenant; the worker's Unix UID is spawn.BaseUID plus Slot
 	Dir    string // absolute path of the tenant's directory, which becomes the working directory
 
 	Control  *os.File // descriptor 3 of the worker: the control protocol; see package control

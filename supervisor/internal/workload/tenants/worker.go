@@ -15,9 +15,10 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Grace periods at the end of a worker.
+// Time limits for the cleanup when a worker process exits.
 const (
-	exitGrace                = 2 * time.Second        // time between the last message and the exit of the process, in either order
+	// How long to wait for a worker to exit after its last message, or for its last messages after it has exited.
+	exitGrace                = 2 * time.Second
 	receiptCommitGracePeriod = 2 * time.Second        // time to commit the receipts that arrived before the exit
 	logDrainGracePeriod      = 500 * time.Millisecond // time to read the rest of the worker's log
 )
@@ -74,7 +75,8 @@ type frame struct {
 	payload []byte
 }
 
-// drainRequest is the strictest request to drain a worker so far. It is immutable.
+// drainRequest is the request with the earliest deadline so far for a worker to finish its requests and exit. It is
+// immutable.
 type drainRequest struct {
 	timeout  time.Duration
 	deadline time.Time

@@ -64,7 +64,8 @@ func TestPageCacheDoesNotLeakBetweenTenants(t *testing.T) {
 	for _, kind := range []string{"xfs", "btrfs"} {
 		t.Run(kind, func(t *testing.T) {
 			n := newNodeIn(t, mount(t, kind))
-			n.spaceErr = errors.New("the disk has no room for copies") // Reflinks need no space.
+			// Make ordinary copies fail, to prove that reflinks, which need no space, are used.
+			n.spaceErr = errors.New("the disk has no room for copies")
 			checkNoPageCacheLeak(t, n)
 		})
 	}
