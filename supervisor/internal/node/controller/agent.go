@@ -82,7 +82,7 @@ func (c *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
 		Page:         cfg.Page,
 		Renew:        a.renewLease,
 		IsSoleMember: cfg.IsSoleMember,
-		Ready:        a.isCaughtUp,
+		Ready:        a.isCaughtUpWithRaftLog,
 		OnLost:       a.onLeaseLost,
 		OnAcquired:   cfg.OnLeaseAcquired,
 	})
@@ -112,7 +112,7 @@ func (a *Agent) Register(ctx context.Context) error {
 		}
 
 		for _, member := range append([]string{leader}, a.otherMembers()...) {
-			err = a.registerVia(ctx, member, req)
+			err = a.registerStartViaMember(ctx, member, req)
 			if err == nil {
 				return nil
 			}
@@ -128,13 +128,13 @@ func (a *Agent) Register(ctx context.Context) error {
 	}
 }
 
-// registerVia sends the registration to one member. member is empty if the request is meant for the leader and
+// registerStartViaMember sends the registration to one member. member is empty if the request is meant for the leader and
 // no leader is known.
-func (a *Agent) registerVia(ctx context.Context, member string, req registerStartRequest) error {
+func (a *Agent) registerStartViaMember(ctx context.Context, member string, req registerStartRequest) error {
 	if member == "" {
 		return noLeaderError()
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
 	return a.cfg.Peers.Call(ctx, member, callRegisterStart, req, new(emptyMessage))
 }
@@ -156,7 +156,7 @@ func (a *Agent) Expelled(ctx context.Context) bool {
 	others := a.otherMembers()
 	refusals := 0
 	for _, id := range others {
-		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 		err := a.cfg.Peers.Call(callCtx, id, callStatus, emptyMessage{}, nil)
 		cancel()
 		if errors.Is(err, transport.ErrRefused) {
@@ -228,7 +228,7 @@ func (a *Agent) onLeaseLost() {
 // renewLease sends one renewal, with the node's status, to the leader.
 func (a *Agent) renewLease(ctx context.Context) error {
 	raft := a.raft.Status()
-	req := renewRequest{
+	req := renewLeaseRequest{
 		Boot:         a.agentCfg.Start.Boot,
 		DiskID:       a.agentCfg.Start.DiskID,
 		HoldsLease:   a.leaseHolder.Held(),
@@ -242,9 +242,9 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	if checksums := a.raft.StateChecksums(); len(checksums) > 0 {
 		req.Checksums = checksums[len(checksums)-1:]
 	}
-	a.tenantReports.addChanges(&req)
+	a.tenantReports.addChangedReports(&req)
 
-	var resp renewResponse
+	var resp renewLeaseResponse
 	if err := a.callLeader(ctx, callRenewLease, req, &resp); err != nil {
 		return err
 	}
@@ -253,9 +253,9 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	return nil
 }
 
-// isCaughtUp reports whether the local state is recent enough to reacquire the lease. The leader
+// isCaughtUpWithRaftLog reports whether the local state is recent enough to reacquire the lease. The leader
 // checks this too, but it may have granted the renewal before the node lost the lease.
-func (a *Agent) isCaughtUp() bool {
+func (a *Agent) isCaughtUpWithRaftLog() bool {
 	return a.raft.Status().AppliedIndex >= a.minRaftIndexForLease.Load()
 }
 
@@ -302,10 +302,10 @@ func (a *Agent) renewCertificate(ctx context.Context) error {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
-	var resp signResponse
-	if err := a.callLeader(ctx, callSignCertificate, signRequest{CSR: csr}, &resp); err != nil {
+	var resp signCertificateResponse
+	if err := a.callLeader(ctx, callSignCertificate, signCertificateRequest{CSR: csr}, &resp); err != nil {
 		return err
 	}
 	if err := a.agentCfg.SetIdentity(resp.Chain, key); err != nil {

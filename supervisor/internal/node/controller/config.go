@@ -109,7 +109,7 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 const (
-	pollInterval   = 100 * time.Millisecond // time between checks for expired leases, and between retries
-	proposeTimeout = 5 * time.Second        // time limit for committing one Raft command
-	callTimeout    = 5 * time.Second        // time limit for one call to another node
+	pollInterval    = 100 * time.Millisecond // time between checks for expired leases, and between retries
+	proposeTimeout  = 5 * time.Second        // time limit for committing one Raft command
+	peerCallTimeout = 5 * time.Second        // time limit for one call to another node
 )

@@ -20,13 +20,13 @@ const (
 	leadershipConfirmInterval = 150 * time.Millisecond
 	leadershipConfirmTimeout  = 400 * time.Millisecond
 
-	// stallThreshold is the gap between two ticks of detectStalls above which the leader's process is
+	// processPauseThreshold is the gap between two ticks of detectStalls above which the leader's process is
 	// considered to have been suspended.
-	stallThreshold = time.Second
+	processPauseThreshold = time.Second
 
-	// catchUpTimeout is how long a new leader tries to apply its log before it transfers the
+	// newLeaderCatchUpTimeout is how long a new leader tries to apply its log before it transfers the
 	// leadership to another node.
-	catchUpTimeout = 10 * time.Second
+	newLeaderCatchUpTimeout = 10 * time.Second
 )
 
 var errDeposed = errors.New("this node is no longer the leader")
@@ -34,10 +34,10 @@ var errDeposed = errors.New("this node is no longer the leader")
 // Controller runs the leader's control loops while its node is the leader. It is safe for
 // concurrent use.
 type Controller struct {
-	cfg        Config
-	raft       Raft
-	signer     certSigner
-	wakePlacer chan struct{} // wakes the loop that assigns tenants to nodes; buffers one signal
+	cfg              Config
+	raft             Raft
+	signer           certSigner
+	wakeTenantPlacer chan struct{} // wakes the loop that assigns tenants to nodes; buffers one signal
 
 	currentTerm atomic.Pointer[leaderTerm] // nil while this node is not the leader
 }
@@ -48,7 +48,7 @@ func New(cfg Config) (*Controller, error) {
 	if err != nil {
 		return nil, fmt.Errorf("controller: %w", err)
 	}
-	c := &Controller{cfg: cfg, raft: cfg.Raft, signer: certSigner{openCA: cfg.CA}, wakePlacer: make(chan struct{}, 1)}
+	c := &Controller{cfg: cfg, raft: cfg.Raft, signer: certSigner{openCA: cfg.CA}, wakeTenantPlacer: make(chan struct{}, 1)}
 	c.registerHandlers()
 	return c, nil
 }
@@ -57,7 +57,7 @@ func New(cfg Config) (*Controller, error) {
 // It does not block.
 func (c *Controller) StateChanged() {
 	select {
-	case c.wakePlacer <- struct{}{}:
+	case c.wakeTenantPlacer <- struct{}{}:
 	default:
 	}
 }
@@ -95,28 +95,28 @@ type leaderTerm struct {
 	// Clock reading at the last tick of detectStalls; an old value means that the process was paused.
 	lastHeartbeatNanos atomic.Int64
 	// True if a node has shut down cleanly since the leader last stored each node's Raft log position.
-	nodeStoppedSinceIndexRecord atomic.Bool
+	nodeStoppedSinceRaftIndexesSaved atomic.Bool
 
-	mu               sync.Mutex
-	unplacedReasons  map[bulkhead.TenantID]string // reason why no node can run the tenant
-	unmovableReasons map[bulkhead.TenantID]string // reason why the tenant cannot leave its current node
-	leaseLostAt      map[string]time.Duration     // by node ID: when the node last lost its lease
+	mu                     sync.Mutex
+	unplacedTenantReasons  map[bulkhead.TenantID]string // reason why no node can run the tenant
+	unmovableTenantReasons map[bulkhead.TenantID]string // reason why the tenant cannot leave its current node
+	leaseLostAt            map[string]time.Duration     // by node ID: when the node last lost its lease
 	// By node ID: the Raft index that the node must apply before it gets a new lease.
-	catchUpIndex map[string]uint64
+	requiredRaftIndexByNode map[string]uint64
 }
 
 // runTerm runs the leader's control loops until the leadership ends. Leases are granted as soon as
 // a majority has confirmed the leadership. The other loops start once the state is up to date.
 func (c *Controller) runTerm(ctx context.Context) {
 	l := &leaderTerm{
-		Controller:   c,
-		id:           rand.Text(),
-		raftTerm:     c.raft.Status().Term,
-		startedAt:    c.cfg.Clock.Now(),
-		leases:       lease.NewTable(),
-		reports:      newReportStore(),
-		leaseLostAt:  map[string]time.Duration{},
-		catchUpIndex: map[string]uint64{},
+		Controller:              c,
+		id:                      rand.Text(),
+		raftTerm:                c.raft.Status().Term,
+		startedAt:               c.cfg.Clock.Now(),
+		leases:                  lease.NewTable(),
+		reports:                 newReportStore(),
+		leaseLostAt:             map[string]time.Duration{},
+		requiredRaftIndexByNode: map[string]uint64{},
 	}
 	l.lastHeartbeatNanos.Store(int64(l.startedAt))
 	l.leases.Reset(l.startedAt)
@@ -130,9 +130,9 @@ func (c *Controller) runTerm(ctx context.Context) {
 		l.confirmUntilDeposed(ctx)
 	})
 	loops.Go(func() { l.detectStalls(ctx) })
-	if l.waitForState(ctx) {
-		loops.Go(func() { newPlacer(l).run(ctx) })
-		loops.Go(func() { newMover(l).run(ctx) })
+	if l.waitForCommittedEntriesApplied(ctx) {
+		loops.Go(func() { newTenantPlacer(l).run(ctx) })
+		loops.Go(func() { newTenantMover(l).run(ctx) })
 		loops.Go(func() { newLeaderMaintenance(l).run(ctx) })
 	}
 	loops.Wait()
@@ -186,12 +186,12 @@ func (l *leaderTerm) detectStalls(ctx context.Context) {
 
 // hasStalled reports whether the process was suspended and detectStalls has not handled that yet.
 func (l *leaderTerm) hasStalled(now time.Duration) bool {
-	return now-time.Duration(l.lastHeartbeatNanos.Load()) > stallThreshold
+	return now-time.Duration(l.lastHeartbeatNanos.Load()) > processPauseThreshold
 }
 
-// waitForState waits until the state contains all entries that were committed before this term. It
+// waitForCommittedEntriesApplied waits until the state contains all entries that were committed before this term. It
 // returns false if ctx is canceled first.
-func (l *leaderTerm) waitForState(ctx context.Context) bool {
+func (l *leaderTerm) waitForCommittedEntriesApplied(ctx context.Context) bool {
 	waitingSince := time.Now()
 	for ctx.Err() == nil {
 		barrierCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
@@ -202,7 +202,7 @@ func (l *leaderTerm) waitForState(ctx context.Context) bool {
 		}
 
 		l.cfg.Log.Warn("the new leader has not applied its log yet", zap.Error(err))
-		if time.Since(waitingSince) > catchUpTimeout {
+		if time.Since(waitingSince) > newLeaderCatchUpTimeout {
 			l.transferLeadership(ctx)
 			waitingSince = time.Now()
 		}

@@ -28,7 +28,7 @@ func TestTenantsAreSpreadEvenlyAndNotMovedNeedlessly(t *testing.T) {
 		}
 		checkpoint := f.now()
 		time.Sleep(time.Minute)
-		if moves := f.movesSince(checkpoint); len(moves) > 0 {
+		if moves := f.tenantMovesSince(checkpoint); len(moves) > 0 {
 			t.Errorf("moved without need: %v", moves)
 		}
 	})
@@ -42,7 +42,7 @@ func TestTenantsLeaveDeadNodeOnlyAfterItsLeaseExpires(t *testing.T) {
 		died := f.now()
 		f.nodes["n3"].crash()
 		time.Sleep(10 * time.Second)
-		moves := f.movesSince(died)
+		moves := f.tenantMovesSince(died)
 		if len(moves) != 4 {
 			t.Fatalf("%d moves, want those of the dead node's 4 tenants: %v", len(moves), moves)
 		}
@@ -61,13 +61,13 @@ func TestTenantsLeaveDeadNodeOnlyAfterItsLeaseExpires(t *testing.T) {
 		f.nodes["n3"].run()
 		back := f.now()
 		time.Sleep(5 * time.Minute)
-		if moves := f.movesSince(back); len(moves) > 0 {
+		if moves := f.tenantMovesSince(back); len(moves) > 0 {
 			t.Errorf("moved when the node came back: %v", moves)
 		}
 	})
 }
 
-// fakeCluster.checkMoves fails the test if a tenant moves while its node still holds a lease.
+// fakeCluster.checkAndRecordTenantMoves fails the test if a tenant moves while its node still holds a lease.
 func TestPartitionedNodeKillsItsWorkersBeforeItsTenantsMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
@@ -101,7 +101,7 @@ func TestNewLeaderWaitsAFullLeasePeriodBeforeFailover(t *testing.T) {
 		f.elect("n2")
 		elected := f.now()
 		time.Sleep(10 * time.Second)
-		moves := f.movesSince(died)
+		moves := f.tenantMovesSince(died)
 		if len(moves) != 4 {
 			t.Fatalf("%d moves, want 4: %v", len(moves), moves)
 		}
@@ -128,7 +128,7 @@ func TestTenantsMoveImmediatelyAfterCleanShutdown(t *testing.T) {
 		ended := f.now()
 		f.withLock(func() { f.nodes["n3"].down = true })
 		time.Sleep(10 * time.Second)
-		moves := f.movesSince(ended)
+		moves := f.tenantMovesSince(ended)
 		if len(moves) != 4 || moves[3].at-ended > 300*time.Millisecond {
 			t.Errorf("moves after a clean shutdown at %v: %v", ended, moves)
 		}
@@ -137,7 +137,7 @@ func TestTenantsMoveImmediatelyAfterCleanShutdown(t *testing.T) {
 
 // A suspended leader has missed renewals through no fault of the nodes. It must not fail them over,
 // even if one node renews slightly earlier than another afterward.
-func TestStalledLeaderMovesNoTenants(t *testing.T) {
+func TestLeaderDoesNotFailOverTenantsAfterItsOwnProcessWasPaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()
@@ -154,7 +154,7 @@ func TestStalledLeaderMovesNoTenants(t *testing.T) {
 			f.withLock(func() { f.nodes["n1"].clockSkew += 20 * time.Second })
 			time.Sleep(15*time.Second + 70*time.Millisecond)
 		}
-		if moves := f.movesSince(checkpoint); len(moves) > 0 {
+		if moves := f.tenantMovesSince(checkpoint); len(moves) > 0 {
 			t.Errorf("moved: %v", moves)
 		}
 	})
@@ -169,7 +169,7 @@ func TestPartitionedLeaderMovesNoTenantsAndGrantsNoLeases(t *testing.T) {
 		f.withLock(func() { f.nodes["n1"].partitioned = true })
 		checkpoint := f.now()
 		time.Sleep(20 * time.Second)
-		if moves := f.movesSince(checkpoint); len(moves) > 0 {
+		if moves := f.tenantMovesSince(checkpoint); len(moves) > 0 {
 			t.Errorf("moved: %v", moves)
 		}
 		if n := f.nodes["n1"]; n.snapshot().workerKillCount != 1 || n.agent.Lease().Held() {
@@ -192,8 +192,8 @@ func TestTenantsLeaveFlappingNodeOnceAndDoNotReturn(t *testing.T) {
 			f.mustApply(&command.Apply{Upsert: extraTenants(string(rune('a' + i)))})
 			time.Sleep(3 * time.Second)
 		}
-		moves := f.movesSince(checkpoint)
-		moved := slices.DeleteFunc(slices.Clone(moves), func(m timedMove) bool { return m.From == "" })
+		moves := f.tenantMovesSince(checkpoint)
+		moved := slices.DeleteFunc(slices.Clone(moves), func(m timedTenantMove) bool { return m.From == "" })
 		if len(moved) != 4 {
 			t.Errorf("%d moves of running tenants, want the node's 4, once: %v", len(moved), moved)
 		}
@@ -232,7 +232,7 @@ func TestLeasesAreRenewedWhileRaftLogIsBlocked(t *testing.T) {
 
 // A node without a lease can miss changes such as API key revocations, so it must apply them before it serves
 // requests again.
-func TestNodeServesAgainOnlyWhenItHasCaughtUp(t *testing.T) {
+func TestReconnectedNodeServesOnlyAfterApplyingMissedRaftEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 3)
 		f.run()

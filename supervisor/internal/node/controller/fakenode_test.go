@@ -49,9 +49,9 @@ func (n *fakeNode) reports() (list []TenantReport, missing []string) {
 	defer n.mu.Unlock()
 	for _, id := range n.state.View().AssignedTo(n.id) {
 		t, _ := n.state.View().Tenant(id)
-		list = append(list, TenantReport{Tenant: id, Running: true, InFlight: n.inFlight[id], Position: &placement.Position{Epoch: t.Epoch, Seq: 7}})
+		list = append(list, TenantReport{Tenant: id, Running: true, InFlight: n.inFlightRequests[id], Position: &placement.Position{Epoch: t.Epoch, Seq: 7}})
 	}
-	return list, slices.Clone(n.missingItems)
+	return list, slices.Clone(n.missingReplicatedItems)
 }
 
 func (n *fakeNode) diskFull() bool {
@@ -62,15 +62,15 @@ func (n *fakeNode) diskFull() bool {
 
 func (n *fakeNode) releaseWorker(ctx context.Context, tenant bulkhead.TenantID, _ time.Duration) error {
 	n.withLock(func() {
-		n.releasesInProgress++
-		if n.releasesInProgress > 1 {
+		n.tenantReleasesInProgress++
+		if n.tenantReleasesInProgress > 1 {
 			n.t.Error("two tenants are moved at once")
 		}
 	})
-	defer n.withLock(func() { n.releasesInProgress-- })
+	defer n.withLock(func() { n.tenantReleasesInProgress-- })
 	select {
-	case <-time.After(n.releaseDelay):
-		n.withLock(func() { n.released[tenant] = true })
+	case <-time.After(n.tenantReleaseDelay):
+		n.withLock(func() { n.releasedTenants[tenant] = true })
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

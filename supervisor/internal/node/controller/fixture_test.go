@@ -31,12 +31,12 @@ type fakeCluster struct {
 	term           uint64
 	members        []cluster.Member
 	nodes          map[string]*fakeNode
-	moves          []timedMove
+	tenantMoves    []timedTenantMove
 	raftLogBlocked bool // proposals hang until they time out
 }
 
-// timedMove is a committed move of a tenant to a node, with its time since the start of the test.
-type timedMove struct {
+// timedTenantMove is a committed move of a tenant to a node, with its time since the start of the test.
+type timedTenantMove struct {
 	at time.Duration
 	command.Move
 }
@@ -52,26 +52,26 @@ type fakeNode struct {
 	leaderWatchers []chan struct{}
 
 	// If set, the node registers with this command instead of the one that matches the cluster state.
-	startOverride *command.StartNode
-	earlierBoots  []string // boot IDs recorded on the node's disk
+	startCommandOverride *command.StartNode
+	earlierBootIDs       []string // boot IDs recorded on the node's disk
 
 	// The following fields are guarded by fakeCluster.mu.
-	handlers           map[string]callHandler
-	down, partitioned  bool
-	diskIsFull         bool
-	missingItems       []string // names of the replicated files and secrets that the node lacks
-	checksums          []state.Checksums
-	clockSkew          time.Duration
-	unappliedEntries   uint64 // number of committed entries that the node has not applied
-	leaseDeadlineNanos int64
-	workerKillCount    int
-	releasesInProgress int
-	released           map[bulkhead.TenantID]bool
-	releaseDelay       time.Duration
-	inFlight           map[bulkhead.TenantID]int
-	certificate        *tls.Certificate
-	disconnectedPeers  []string
-	membershipChanges  []string // Raft membership changes that the node has made, such as "add n3"
+	handlers                 map[string]callHandler
+	down, partitioned        bool
+	diskIsFull               bool
+	missingReplicatedItems   []string // names of the replicated files and secrets that the node lacks
+	checksums                []state.Checksums
+	clockSkew                time.Duration
+	unappliedEntries         uint64 // number of committed entries that the node has not applied
+	leaseDeadlineNanos       int64
+	workerKillCount          int
+	tenantReleasesInProgress int
+	releasedTenants          map[bulkhead.TenantID]bool
+	tenantReleaseDelay       time.Duration
+	inFlightRequests         map[bulkhead.TenantID]int
+	certificate              *tls.Certificate
+	disconnectedPeers        []string
+	membershipChanges        []string // Raft membership changes that the node has made, such as "add n3"
 }
 
 func newFakeCluster(t *testing.T, nodes, tenants int) *fakeCluster {
@@ -121,7 +121,7 @@ func nodeSpec(id string) command.Node {
 func (f *fakeCluster) addFakeNode(id string) *fakeNode {
 	n := &fakeNode{
 		fakeCluster: f, id: id, handlers: map[string]callHandler{},
-		released: map[bulkhead.TenantID]bool{}, inFlight: map[bulkhead.TenantID]int{},
+		releasedTenants: map[bulkhead.TenantID]bool{}, inFlightRequests: map[bulkhead.TenantID]int{},
 	}
 	f.nodes[id] = n
 	n.certificate = f.issueCertificate(id, ca.NodeTTL)
@@ -184,11 +184,11 @@ func (n *fakeNode) run() {
 	}
 	self, _ := n.state.View().Node(n.id)
 	start := command.StartNode{ID: n.id, Addr: self.Addr, Level: self.Level, DiskID: self.DiskID, Boot: self.Boot}
-	if n.startOverride != nil {
-		start = *n.startOverride
+	if n.startCommandOverride != nil {
+		start = *n.startCommandOverride
 	}
 	n.agent, err = n.controller.NewAgent(AgentConfig{
-		Start: start, EarlierBoots: n.earlierBoots,
+		Start: start, EarlierBoots: n.earlierBootIDs,
 		Page: n, KillWorkers: n.killWorkers, OnLeaseAcquired: func() {}, Reports: n.reports, Release: n.releaseWorker, DiskFull: n.diskFull,
 		Certificate: n.cert, SetIdentity: n.setIdentity,
 	})
@@ -262,20 +262,20 @@ func (f *fakeCluster) apply(cmd command.Command) (any, error) {
 		return nil, err
 	}
 	if a, ok := cmd.(*command.Assign); ok {
-		f.checkMoves(a)
+		f.checkAndRecordTenantMoves(a)
 	}
 	return f.state.Apply(f.raftIndex, env)
 }
 
-// checkMoves records the moves and fails the test if a tenant is taken from a node that may still serve it.
-func (f *fakeCluster) checkMoves(a *command.Assign) {
+// checkAndRecordTenantMoves records the moves and fails the test if a tenant is taken from a node that may still serve it.
+func (f *fakeCluster) checkAndRecordTenantMoves(a *command.Assign) {
 	for _, m := range a.Moves {
-		f.moves = append(f.moves, timedMove{time.Since(f.startedAt), m})
+		f.tenantMoves = append(f.tenantMoves, timedTenantMove{time.Since(f.startedAt), m})
 		from := f.nodes[m.From]
 		if t, ok := f.state.View().Tenant(m.Tenant); ok && from == nil {
 			from = f.nodes[t.Node] // the node on which the tenant's worker last started
 		}
-		if from == nil || from.agent == nil || from.released[m.Tenant] {
+		if from == nil || from.agent == nil || from.releasedTenants[m.Tenant] {
 			continue
 		}
 		if from.leaseDeadlineNanos > int64(time.Since(f.startedAt)+from.clockSkew) && !from.down {
@@ -293,10 +293,10 @@ func (f *fakeCluster) tenantsPerNode() map[string]int {
 	return counts
 }
 
-func (f *fakeCluster) movesSince(at time.Duration) (list []timedMove) {
+func (f *fakeCluster) tenantMovesSince(at time.Duration) (list []timedTenantMove) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, m := range f.moves {
+	for _, m := range f.tenantMoves {
 		if m.at >= at {
 			list = append(list, m)
 		}
@@ -306,16 +306,16 @@ func (f *fakeCluster) movesSince(at time.Duration) (list []timedMove) {
 
 // nodeSnapshot is a copy of the fields of a fakeNode that tests assert on.
 type nodeSnapshot struct {
-	workerKillCount, releasesInProgress  int
-	leaseDeadlineNanos                   int64
-	membershipChanges, disconnectedPeers []string
-	memberCount                          int
+	workerKillCount, tenantReleasesInProgress int
+	leaseDeadlineNanos                        int64
+	membershipChanges, disconnectedPeers      []string
+	memberCount                               int
 }
 
 func (n *fakeNode) snapshot() nodeSnapshot {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return nodeSnapshot{n.workerKillCount, n.releasesInProgress, n.leaseDeadlineNanos, slices.Clone(n.membershipChanges), slices.Clone(n.disconnectedPeers), len(n.members)}
+	return nodeSnapshot{n.workerKillCount, n.tenantReleasesInProgress, n.leaseDeadlineNanos, slices.Clone(n.membershipChanges), slices.Clone(n.disconnectedPeers), len(n.members)}
 }
 
 func (f *fakeCluster) lastIndex() uint64 {

@@ -21,7 +21,7 @@ func (c *Controller) registerHandlers() {
 }
 
 // handleRenewLease grants a lease to the calling node and stores its reports. It does no I/O.
-func (c *Controller) handleRenewLease(_ context.Context, peer string, req renewRequest) (any, error) {
+func (c *Controller) handleRenewLease(_ context.Context, peer string, req renewLeaseRequest) (any, error) {
 	now := c.cfg.Clock.Now()
 	l := c.currentTerm.Load()
 	if l == nil {
@@ -38,7 +38,7 @@ func (c *Controller) handleRenewLease(_ context.Context, peer string, req renewR
 	// Use the end of the log, not the commit index: a new leader's commit index may not cover
 	// all entries that its predecessor committed.
 	lastIndex := c.raft.Status().LastIndex
-	if !l.checkCaughtUp(peer, req, lastIndex) {
+	if !l.isNodeCaughtUpForLease(peer, req, lastIndex) {
 		return nil, bulkhead.NewError(bulkhead.CodeNodeBehind, "The node has not caught up with the cluster yet.")
 	}
 	if !l.leases.RecordRenewal(peer, req.Boot, now) {
@@ -53,27 +53,27 @@ func (c *Controller) handleRenewLease(_ context.Context, peer string, req renewR
 		c.cfg.Log.Error("a node's state differs from the leader's; one of them applied the log incorrectly",
 			zap.String("peer", peer), zap.Strings("sections", diverged))
 	}
-	return renewResponse{TermID: l.id, Index: lastIndex}, nil
+	return renewLeaseResponse{TermID: l.id, Index: lastIndex}, nil
 }
 
-// checkCaughtUp reports whether a node's state is recent enough for a lease. Changes such as key
+// isNodeCaughtUpForLease reports whether a node's state is recent enough for a lease. Changes such as key
 // revocations do not wait for a node without a lease. Such a node must therefore first apply the log
 // up to the index that was the last at the time of its first request. Until then it counts as
 // down, and its tenants are moved.
-func (l *leaderTerm) checkCaughtUp(node string, req renewRequest, lastIndex uint64) bool {
+func (l *leaderTerm) isNodeCaughtUpForLease(node string, req renewLeaseRequest, lastIndex uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !req.HoldsLease {
-		required, ok := l.catchUpIndex[node]
+		required, ok := l.requiredRaftIndexByNode[node]
 		if !ok {
 			required = lastIndex
-			l.catchUpIndex[node] = required
+			l.requiredRaftIndexByNode[node] = required
 		}
 		if req.AppliedIndex < required {
 			return false
 		}
 	}
-	delete(l.catchUpIndex, node)
+	delete(l.requiredRaftIndexByNode, node)
 	return true
 }
 
@@ -84,7 +84,7 @@ func (c *Controller) handleReleaseLease(_ context.Context, peer string, req rele
 		return nil, notLeaderError()
 	}
 	l.leases.Release(peer, req.Boot)
-	l.nodeStoppedSinceIndexRecord.Store(true)
+	l.nodeStoppedSinceRaftIndexesSaved.Store(true)
 	return emptyMessage{}, nil
 }
 
@@ -150,7 +150,7 @@ func (c *Controller) handleRegisterStart(ctx context.Context, peer string, req r
 }
 
 // handleSignCertificate issues a new certificate to the calling node.
-func (c *Controller) handleSignCertificate(_ context.Context, peer string, req signRequest) (any, error) {
+func (c *Controller) handleSignCertificate(_ context.Context, peer string, req signCertificateRequest) (any, error) {
 	view := c.raft.State().View()
 	if _, ok := view.Node(peer); !ok {
 		return nil, notMemberError()
@@ -163,7 +163,7 @@ func (c *Controller) handleSignCertificate(_ context.Context, peer string, req s
 	if err != nil {
 		return nil, err
 	}
-	return signResponse{Chain: chain}, nil
+	return signCertificateResponse{Chain: chain}, nil
 }
 
 // WaitLeaseExpired blocks until the node's lease has certainly expired, so that it serves no
@@ -172,7 +172,7 @@ func (c *Controller) handleSignCertificate(_ context.Context, peer string, req s
 func (c *Controller) WaitLeaseExpired(ctx context.Context, node string) error {
 	for {
 		var resp leaseExpiryResponse
-		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 		err := c.callLeader(callCtx, callLeaseExpiry, leaseExpiryRequest{Node: node}, &resp)
 		cancel()
 		expired := err == nil && resp.Expired

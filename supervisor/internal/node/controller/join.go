@@ -90,7 +90,7 @@ func (c *Controller) addMember(ctx context.Context, tokenID string, node command
 func (c *Controller) verifyToken(ctx context.Context, req transport.JoinRequest) error {
 	token, ok := c.raft.State().View().JoinToken(req.Token)
 	if !ok {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 		defer cancel()
 		if err := c.raft.WaitApplied(ctx, c.Status(ctx).Index); err == nil {
 			token, ok = c.raft.State().View().JoinToken(req.Token)
@@ -107,21 +107,21 @@ func (c *Controller) verifyToken(ctx context.Context, req transport.JoinRequest)
 type certSigner struct {
 	openCA func(state.Cluster) (*ca.CA, error)
 
-	mu        sync.Mutex
-	authority *ca.CA
-	sealedKey string // the encrypted key from which authority was opened
+	mu             sync.Mutex
+	authority      *ca.CA
+	encryptedCAKey string // the encrypted key from which authority was opened
 }
 
 func (s *certSigner) sign(cluster state.Cluster, csr []byte, node string) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.authority == nil || s.sealedKey != string(cluster.CAKey) {
+	if s.authority == nil || s.encryptedCAKey != string(cluster.CAKey) {
 		authority, err := s.openCA(cluster)
 		if err != nil {
 			return nil, fmt.Errorf("open the cluster's certificate authority: %w", err)
 		}
 		s.authority = authority
-		s.sealedKey = string(cluster.CAKey)
+		s.encryptedCAKey = string(cluster.CAKey)
 	}
 
 	chain, err := s.authority.Sign(csr, node, ca.NodeTTL)

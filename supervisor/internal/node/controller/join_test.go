@@ -23,7 +23,7 @@ type joiningNode struct {
 	tlsExporterValue []byte
 }
 
-func newJoiner(t *testing.T, f *fakeCluster) joiningNode {
+func newJoiningNode(t *testing.T, f *fakeCluster) joiningNode {
 	token, err := ca.NewToken(f.authority.SPKI())
 	if err != nil {
 		t.Fatal(err)
@@ -59,12 +59,12 @@ func errorCode(err error) string {
 	return string(e.Code)
 }
 
-func TestJoinTokenAdmitsOneNodeAndSurvivesInvalidRequests(t *testing.T) {
+func TestJoinTokenAdmitsOneNodeAndIsNotConsumedByInvalidRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 2, 0)
 		f.run()
 		time.Sleep(time.Second)
-		j := newJoiner(t, f)
+		j := newJoiningNode(t, f)
 		follower := f.nodes["n2"].controller // join through a follower, to show that any node can handle a join
 
 		otherConnection := j.request(t, "n3")
@@ -91,7 +91,7 @@ func TestJoinTokenAdmitsOneNodeAndSurvivesInvalidRequests(t *testing.T) {
 		if string(payload.ClusterKey) != "the cluster key" || payload.Node.ID != "n3" || len(payload.Peers) != 3 {
 			t.Errorf("answer %+v", payload)
 		}
-		checkChain(t, a, "n3")
+		checkCertificateChain(t, a, "n3")
 		if _, err := follower.HandleJoin(t.Context(), j.request(t, "n4")); errorCode(err) != "token_used" {
 			t.Errorf("second use: %v, want token_used", err)
 		}
@@ -101,7 +101,7 @@ func TestJoinTokenAdmitsOneNodeAndSurvivesInvalidRequests(t *testing.T) {
 	})
 }
 
-func checkChain(t *testing.T, a transport.JoinResponse, node string) {
+func checkCertificateChain(t *testing.T, a transport.JoinResponse, node string) {
 	t.Helper()
 	pool, err := ca.Roots(a.Roots)
 	if err != nil {
@@ -119,7 +119,7 @@ func TestConcurrentJoinsWithOneTokenAdmitOneNode(t *testing.T) {
 		f := newFakeCluster(t, 2, 0)
 		f.run()
 		time.Sleep(time.Second)
-		j := newJoiner(t, f)
+		j := newJoiningNode(t, f)
 		results := make(chan error, 2)
 		for i, node := range []string{"n3", "n4"} {
 			at := f.nodes[f.nodeIDs()[i]].controller
@@ -139,7 +139,7 @@ func TestConcurrentJoinsWithOneTokenAdmitOneNode(t *testing.T) {
 	})
 }
 
-func TestCertificateIsRenewedInTime(t *testing.T) {
+func TestNodeCertificateIsRenewedBeforeItExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 0)
 		old := f.issueCertificate("n2", time.Minute)
@@ -204,8 +204,8 @@ func TestNodeWithDiskRestoredFromOldBackupIsRejectedAtStart(t *testing.T) {
 		f.mustApply(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": f.lastIndex()}})
 		n, checkpoint := f.nodes["n3"], f.lastIndex()
 		d := nodeSpec("n3")
-		n.startOverride = &command.StartNode{ID: "n3", Addr: d.Addr, Level: 1, DiskID: d.DiskID, Boot: "boot-2", RaftIndex: 1}
-		n.earlierBoots = []string{"boot-0"}
+		n.startCommandOverride = &command.StartNode{ID: "n3", Addr: d.Addr, Level: 1, DiskID: d.DiskID, Boot: "boot-2", RaftIndex: 1}
+		n.earlierBootIDs = []string{"boot-0"}
 		f.run()
 		time.Sleep(5 * time.Second)
 		if n.agent.Lease().Held() {
@@ -220,13 +220,13 @@ func TestNodeWithDiskRestoredFromOldBackupIsRejectedAtStart(t *testing.T) {
 			t.Errorf("start with an old disk: %v", err)
 		}
 		n.stop()
-		n.startOverride.RaftIndex = checkpoint
+		n.startCommandOverride.RaftIndex = checkpoint
 		n.run()
 		if err := n.agent.Register(t.Context()); errorCode(err) != "disk_rolled_back" {
 			t.Errorf("start with a disk that has no record of the latest start: %v", err)
 		}
 		n.stop()
-		n.earlierBoots = []string{"boot-0", d.Boot}
+		n.earlierBootIDs = []string{"boot-0", d.Boot}
 		n.run()
 		if err := n.agent.Register(t.Context()); err != nil {
 			t.Errorf("start: %v", err)

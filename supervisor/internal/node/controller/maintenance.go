@@ -26,15 +26,15 @@ const (
 // leadership of a node that is unfit for it.
 type leaderMaintenance struct {
 	*leaderTerm
-	repairsCheckedAt  time.Duration
-	indexesRecordedAt time.Duration
+	replicasCheckedAt     time.Duration
+	raftIndexesRecordedAt time.Duration
 	// True if this node has tried to give up the leadership since it began draining or its disk filled up.
 	leadershipTransferAttempted bool
-	lastErrors                  map[string]string // the last error logged for each step, to avoid repeating it
+	lastErrorByStep             map[string]string // the last error logged for each step, to avoid repeating it
 }
 
 func newLeaderMaintenance(l *leaderTerm) *leaderMaintenance {
-	return &leaderMaintenance{leaderTerm: l, indexesRecordedAt: l.cfg.Clock.Now(), lastErrors: map[string]string{}}
+	return &leaderMaintenance{leaderTerm: l, raftIndexesRecordedAt: l.cfg.Clock.Now(), lastErrorByStep: map[string]string{}}
 }
 
 func (m *leaderMaintenance) run(ctx context.Context) {
@@ -45,7 +45,7 @@ func (m *leaderMaintenance) run(ctx context.Context) {
 		m.raiseFeatureLevel(ctx, view)
 		m.replaceMissingReplicas(ctx, view, now)
 		m.recordRaftIndexes(ctx, view, now)
-		m.stepDownIfUnfit(ctx, view, now)
+		m.stepDownIfDrainingOrDiskFull(ctx, view, now)
 		return true
 	})
 }
@@ -83,7 +83,7 @@ func (m *leaderMaintenance) reconcileMembership(ctx context.Context, view *state
 // changeMembership calls change for the node and logs the outcome under the name of the action.
 func (m *leaderMaintenance) changeMembership(ctx context.Context, action, node string,
 	change func(ctx context.Context, node string) error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
 	step := action + " " + node
 	err := change(ctx, node)
@@ -96,13 +96,13 @@ func (m *leaderMaintenance) changeMembership(ctx context.Context, action, node s
 // logResult logs the error of a step unless the step's previous attempt failed with the same error.
 func (m *leaderMaintenance) logResult(step string, err error) {
 	if err == nil {
-		delete(m.lastErrors, step)
+		delete(m.lastErrorByStep, step)
 		return
 	}
-	if m.lastErrors[step] != err.Error() {
+	if m.lastErrorByStep[step] != err.Error() {
 		m.cfg.Log.Warn("cluster maintenance step failed", zap.String("step", step), zap.Error(err))
 	}
-	m.lastErrors[step] = err.Error()
+	m.lastErrorByStep[step] = err.Error()
 }
 
 // propose commits a command as the leader and logs a failure under the name of the step.
@@ -134,10 +134,10 @@ func (m *leaderMaintenance) raiseFeatureLevel(ctx context.Context, view *state.V
 // replaceMissingReplicas adds nonvoting replicas (learners) to journals that have too few replicas.
 // The tenant's node copies the journal to the learners and later promotes them to voters.
 func (m *leaderMaintenance) replaceMissingReplicas(ctx context.Context, view *state.View, now time.Duration) {
-	if now-m.repairsCheckedAt < replicaRepairInterval {
+	if now-m.replicasCheckedAt < replicaRepairInterval {
 		return
 	}
-	m.repairsCheckedAt = now
+	m.replicasCheckedAt = now
 
 	repairs := placement.Repairs(m.placementInput(view, now))
 	for _, repair := range repairs[:min(len(repairs), maxReplicaRepairsPerRound)] {
@@ -164,11 +164,11 @@ func (m *leaderMaintenance) replaceMissingReplicas(ctx context.Context, view *st
 // because they are committed and a new leader cannot truncate them. After a node has shut down
 // cleanly the indexes are recorded immediately, because its disk may be copied now.
 func (m *leaderMaintenance) recordRaftIndexes(ctx context.Context, view *state.View, now time.Duration) {
-	due := now-m.indexesRecordedAt >= raftIndexRecordInterval || m.nodeStoppedSinceIndexRecord.Swap(false)
+	due := now-m.raftIndexesRecordedAt >= raftIndexRecordInterval || m.nodeStoppedSinceRaftIndexesSaved.Swap(false)
 	if !due {
 		return
 	}
-	m.indexesRecordedAt = now
+	m.raftIndexesRecordedAt = now
 	if len(view.Nodes()) == 1 {
 		// With a single node, restoring its disk would also roll back the recorded index, so it would detect
 		// nothing.
@@ -189,9 +189,9 @@ func (m *leaderMaintenance) recordRaftIndexes(ctx context.Context, view *state.V
 	}
 }
 
-// stepDownIfUnfit transfers the leadership if this node is drained, because it may be stopped soon,
+// stepDownIfDrainingOrDiskFull transfers the leadership if this node is drained, because it may be stopped soon,
 // or if its disk is full, because it may be unable to append to the log.
-func (m *leaderMaintenance) stepDownIfUnfit(ctx context.Context, view *state.View, now time.Duration) {
+func (m *leaderMaintenance) stepDownIfDrainingOrDiskFull(ctx context.Context, view *state.View, now time.Duration) {
 	self, isMember := view.Node(m.cfg.Node)
 	drained := self.Draining && len(view.AssignedTo(self.ID)) == 0
 	unfit := drained || m.isDiskFull(self.ID)

@@ -31,8 +31,8 @@ const (
 	callReleaseTenant   = "tenant/release"
 )
 
-// renewRequest asks the leader to renew a node's lease and reports the node's status.
-type renewRequest struct {
+// renewLeaseRequest asks the leader to renew a node's lease and reports the node's status.
+type renewLeaseRequest struct {
 	Boot         string        `json:"boot"` // random ID of the node's current run
 	DiskID       string        `json:"disk_id"`
 	HoldsLease   bool          `json:"holds_lease"`   // the lease was still valid when the request was sent
@@ -49,8 +49,8 @@ type renewRequest struct {
 	Reports []TenantReport `json:"reports,omitempty"` // the reports that have changed since the last renewal
 }
 
-// renewResponse is the leader's response to a successful lease renewal.
-type renewResponse struct {
+// renewLeaseResponse is the leader's response to a successful lease renewal.
+type renewLeaseResponse struct {
 	TermID string `json:"term_id"`
 	Index  uint64 `json:"index"` // a node that had lost its lease must apply this Raft index before it serves
 }
@@ -98,11 +98,11 @@ type leaseExpiryResponse struct {
 	Remaining time.Duration `json:"remaining"` // time until the lease expires, unless it is renewed
 }
 
-type signRequest struct {
+type signCertificateRequest struct {
 	CSR []byte `json:"csr"` // DER-encoded certificate signing request
 }
 
-type signResponse struct {
+type signCertificateResponse struct {
 	Chain []byte `json:"chain"` // the PEM-encoded certificate, followed by the root certificate
 }
 

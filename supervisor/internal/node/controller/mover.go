@@ -21,17 +21,17 @@ const (
 type tenantMover struct {
 	*leaderTerm
 	balancer placement.Balancer
-	retryAt  map[moveKey]time.Duration // earliest time for the next attempt of each failed move
+	retryAt  map[tenantMoveKey]time.Duration // earliest time for the next attempt of each failed move
 }
 
-// moveKey identifies a tenant's planned move away from a node.
-type moveKey struct {
+// tenantMoveKey identifies a tenant's planned move away from a node.
+type tenantMoveKey struct {
 	tenant   bulkhead.TenantID
 	fromNode string
 }
 
-func newMover(l *leaderTerm) *tenantMover {
-	return &tenantMover{leaderTerm: l, retryAt: map[moveKey]time.Duration{}}
+func newTenantMover(l *leaderTerm) *tenantMover {
+	return &tenantMover{leaderTerm: l, retryAt: map[tenantMoveKey]time.Duration{}}
 }
 
 func (m *tenantMover) run(ctx context.Context) {
@@ -48,7 +48,7 @@ func (m *tenantMover) planAndMove(ctx context.Context) {
 	view := m.raft.State().View()
 	input := m.placementInput(view, now)
 	moves, unmovable := placement.Relocate(input)
-	m.recordPlacementProblems(&m.unmovableReasons, unmovable)
+	m.recordPlacementProblems(&m.unmovableTenantReasons, unmovable)
 
 	if len(moves) == 0 {
 		if move, ok := m.balancer.Next(input, now); ok {
@@ -61,7 +61,7 @@ func (m *tenantMover) planAndMove(ctx context.Context) {
 		if planIsStale || ctx.Err() != nil {
 			return
 		}
-		if m.retryAt[moveKey{move.Tenant, move.From}] <= m.cfg.Clock.Now() {
+		if m.retryAt[tenantMoveKey{move.Tenant, move.From}] <= m.cfg.Clock.Now() {
 			m.moveTenant(ctx, move)
 		}
 	}
@@ -70,9 +70,9 @@ func (m *tenantMover) planAndMove(ctx context.Context) {
 // moveTenant asks the tenant's node to release the tenant and then assigns it to the destination. If
 // a step fails or the node dies, failover or a later call of planAndMove completes the move.
 func (m *tenantMover) moveTenant(ctx context.Context, move command.Move) {
-	key := moveKey{move.Tenant, move.From}
+	key := tenantMoveKey{move.Tenant, move.From}
 	delete(m.retryAt, key)
-	if err := m.requestRelease(ctx, move); err != nil {
+	if err := m.askNodeToReleaseTenant(ctx, move); err != nil {
 		m.retryAt[key] = m.cfg.Clock.Now() + moveRetryDelay
 		m.cfg.Log.Warn("failed to release a tenant for a planned move", zap.String("tenant", string(move.Tenant)),
 			zap.String("from", move.From), zap.String("to", move.To), zap.Error(err))
@@ -83,10 +83,10 @@ func (m *tenantMover) moveTenant(ctx context.Context, move command.Move) {
 	}
 }
 
-// requestRelease asks the tenant's node to release the tenant. It gives up early if the node's lease
+// askNodeToReleaseTenant asks the tenant's node to release the tenant. It gives up early if the node's lease
 // expires.
-func (m *tenantMover) requestRelease(ctx context.Context, move command.Move) error {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.ReleaseTimeout+callTimeout)
+func (m *tenantMover) askNodeToReleaseTenant(ctx context.Context, move command.Move) error {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.ReleaseTimeout+peerCallTimeout)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() {

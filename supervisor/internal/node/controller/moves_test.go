@@ -28,7 +28,7 @@ func TestDrainMovesTenantsOneAtATimeAndTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		for _, n := range f.nodes {
-			n.releaseDelay = 300 * time.Millisecond
+			n.tenantReleaseDelay = 300 * time.Millisecond
 		}
 		f.run()
 		time.Sleep(10 * time.Second)
@@ -38,7 +38,7 @@ func TestDrainMovesTenantsOneAtATimeAndTransfersLeadership(t *testing.T) {
 		if f.tenantsPerNode()["n1"] != 0 {
 			t.Errorf("not drained: %v", f.tenantsPerNode())
 		}
-		moves := f.movesSince(checkpoint)
+		moves := f.tenantMovesSince(checkpoint)
 		if len(moves) != 4 {
 			t.Errorf("%d moves, want 4: %v", len(moves), moves)
 		}
@@ -82,7 +82,7 @@ func TestLeaderWithFullDiskGivesUpTenantsAndLeadership(t *testing.T) {
 		}
 		f.withLock(func() { f.nodes["n1"].diskIsFull = false })
 		time.Sleep(10 * time.Second)
-		if moves := f.movesSince(checkpoint); len(moves) != 4 {
+		if moves := f.tenantMovesSince(checkpoint); len(moves) != 4 {
 			t.Errorf("%d moves, want 4: %v", len(moves), moves)
 		}
 	})
@@ -91,12 +91,12 @@ func TestLeaderWithFullDiskGivesUpTenantsAndLeadership(t *testing.T) {
 func TestTenantsFailOverWhenDrainingNodeDiesMidMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
-		f.nodes["n3"].releaseDelay = time.Hour
+		f.nodes["n3"].tenantReleaseDelay = time.Hour
 		f.run()
 		time.Sleep(10 * time.Second)
 		f.mustApply(&command.SetDraining{ID: "n3", Draining: true})
 		time.Sleep(3 * time.Second)
-		if f.nodes["n3"].snapshot().releasesInProgress != 1 {
+		if f.nodes["n3"].snapshot().tenantReleasesInProgress != 1 {
 			t.Fatal("no move is under way")
 		}
 		f.nodes["n3"].crash()
@@ -113,7 +113,7 @@ func TestTenantsFailOverWhenDrainingNodeDiesMidMove(t *testing.T) {
 }
 
 // A tenant whose worker cannot be stopped must not prevent the other tenants from moving off a draining node.
-func TestFailedMoveIsRetriedLaterWithoutBlockingOthers(t *testing.T) {
+func TestFailedTenantMigrationIsRetriedLaterWithoutBlockingOtherTenants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()
@@ -159,7 +159,7 @@ func TestTenantsLeaveRemovedNodeOnlyAfterItsLeaseExpires(t *testing.T) {
 		checkpoint := f.now()
 		f.mustApply(&command.RemoveNode{ID: "n4"})
 		time.Sleep(3 * time.Second)
-		if moves := f.movesSince(checkpoint); n.snapshot().leaseDeadlineNanos > int64(f.now()) && len(moves) > 0 {
+		if moves := f.tenantMovesSince(checkpoint); n.snapshot().leaseDeadlineNanos > int64(f.now()) && len(moves) > 0 {
 			t.Errorf("moved while the removed node holds its lease: %v", moves)
 		}
 		time.Sleep(3 * time.Second)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// maxTimeWithoutRenewal is the time without a lease renewal after which a node gets no new tenants.
-	maxTimeWithoutRenewal = 3 * lease.RenewInterval
+	// maxTimeWithoutLeaseRenewal is the time without a lease renewal after which a node gets no new tenants.
+	maxTimeWithoutLeaseRenewal = 3 * lease.RenewInterval
 	// flappingPeriod is how long a node counts as unstable after it has lost its lease.
 	flappingPeriod = time.Minute
 )
@@ -91,7 +91,7 @@ func (l *leaderTerm) hasLeaseExpired(node string, now time.Duration) bool {
 // hasMissedLeaseRenewals reports whether the node has not renewed its lease recently, or never in this term.
 func (l *leaderTerm) hasMissedLeaseRenewals(node string, now time.Duration) bool {
 	elapsed, ok := l.leases.SinceRenewal(node, now)
-	return !ok || elapsed > maxTimeWithoutRenewal
+	return !ok || elapsed > maxTimeWithoutLeaseRenewal
 }
 
 // isDiskFull reports whether the node's latest renewal reported a full disk.

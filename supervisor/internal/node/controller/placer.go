@@ -15,9 +15,9 @@ import (
 const (
 	// newLeaderGracePeriod limits how long a new leader waits for a renewal from every node before
 	// it places tenants.
-	newLeaderGracePeriod = 2 * time.Second
-	placementRetryDelay  = time.Second // delay before tenants that fit on no node are tried again
-	maxMovesPerCommand   = 500
+	newLeaderGracePeriod     = 2 * time.Second
+	placementRetryDelay      = time.Second // delay before tenants that fit on no node are tried again
+	maxTenantMovesPerCommand = 500
 )
 
 // tenantPlacer assigns a node to new tenants and to tenants whose node has lost its lease. It runs in its
@@ -35,7 +35,7 @@ type tenantPlacer struct {
 	retryAt      time.Duration // when to retry the tenants that could not be placed; 0 if there are none
 }
 
-func newPlacer(l *leaderTerm) *tenantPlacer {
+func newTenantPlacer(l *leaderTerm) *tenantPlacer {
 	return &tenantPlacer{leaderTerm: l, placementDue: true}
 }
 
@@ -46,7 +46,7 @@ func (p *tenantPlacer) run(ctx context.Context) {
 		p.placeIfDue(ctx)
 		select {
 		case <-ticker.C:
-		case <-p.wakePlacer:
+		case <-p.wakeTenantPlacer:
 		case <-ctx.Done():
 		}
 	}
@@ -118,7 +118,7 @@ func (p *tenantPlacer) recordLostLeases(expired []string, now time.Duration) {
 // is still the leader.
 func (p *tenantPlacer) placeTenants(ctx context.Context, view *state.View, now time.Duration) {
 	moves, unplaced := placement.Plan(p.placementInput(view, now))
-	p.recordPlacementProblems(&p.unplacedReasons, unplaced)
+	p.recordPlacementProblems(&p.unplacedTenantReasons, unplaced)
 	p.placementDue = false
 	p.retryAt = 0
 	if len(unplaced) > 0 {
@@ -132,7 +132,7 @@ func (p *tenantPlacer) placeTenants(ctx context.Context, view *state.View, now t
 		p.placementDue = true
 		return
 	}
-	for chunk := range slices.Chunk(moves, maxMovesPerCommand) {
+	for chunk := range slices.Chunk(moves, maxTenantMovesPerCommand) {
 		if err := p.assignTenants(ctx, chunk); err != nil {
 			p.placementDue = true
 			p.cfg.Log.Warn("failed to assign tenants", zap.Int("tenants", len(chunk)), zap.Error(err))

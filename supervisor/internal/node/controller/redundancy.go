@@ -41,7 +41,7 @@ func (l *leaderTerm) addRedundancyStatus(status *wire.ClusterStatus, input place
 	for i := range status.Nodes {
 		node := &status.Nodes[i]
 		node.Missing = append(node.Missing, journalsUnderRepair(node.ID, input.Tenants)...)
-		if len(node.Missing) > maxMissingItems {
+		if len(node.Missing) > maxReportedMissingItems {
 			node.Missing = []string{wire.MissingAll}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // If only one live node still has a replicated item, such as a key share, the status must report that the
 // cluster tolerates no further node failure.
 func TestClusterStatusCountsAndListsReplicatedDataMissingOnNodes(t *testing.T) {
-	many := make([]string, maxMissingItems+1)
+	many := make([]string, maxReportedMissingItems+1)
 	for i := range many {
 		many[i] = fmt.Sprintf("share/t%04d", i)
 	}
@@ -32,9 +32,9 @@ func TestClusterStatusCountsAndListsReplicatedDataMissingOnNodes(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeCluster(t, 3, 0)
-			f.nodes["n1"].missingItems = c.n1
-			f.nodes["n2"].missingItems = c.n2
-			f.nodes["n3"].missingItems = c.n3
+			f.nodes["n1"].missingReplicatedItems = c.n1
+			f.nodes["n2"].missingReplicatedItems = c.n2
+			f.nodes["n3"].missingReplicatedItems = c.n3
 			f.run()
 			time.Sleep(10 * time.Second)
 			st := f.nodes["n2"].controller.Status(t.Context())
@@ -42,7 +42,7 @@ func TestClusterStatusCountsAndListsReplicatedDataMissingOnNodes(t *testing.T) {
 				t.Errorf("%.40q %.40q %.40q: %d under-replicated, tolerance %d; want %d, %d", c.n1, c.n2, c.n3, st.UnderReplicated, st.FailureTolerance, c.underReplicated, c.tolerance)
 			}
 			want := c.n2
-			if len(want) > maxMissingItems {
+			if len(want) > maxReportedMissingItems {
 				want = []string{wire.MissingAll}
 			}
 			if !slices.Equal(st.Nodes[1].Missing, want) {

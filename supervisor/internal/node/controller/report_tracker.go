@@ -11,11 +11,11 @@ import (
 const (
 	// reportCollectInterval is how often an agent collects the reports about its node's tenants.
 	reportCollectInterval = 2 * time.Second
-	// maxReportsPerRenewal keeps lease renewals small. Further reports go with later renewals.
-	maxReportsPerRenewal = 500
-	// maxMissingItems limits the list of replicated items that are missing on a node. A longer list
+	// maxTenantReportsPerLeaseRenewal keeps lease renewals small. Further reports go with later renewals.
+	maxTenantReportsPerLeaseRenewal = 500
+	// maxReportedMissingItems limits the list of replicated items that are missing on a node. A longer list
 	// is replaced by wire.MissingAll.
-	maxMissingItems = 100
+	maxReportedMissingItems = 100
 )
 
 // reportTracker records which tenant reports the leader has received, so that a lease renewal
@@ -23,69 +23,69 @@ const (
 type reportTracker struct {
 	collect func() (tenants []TenantReport, missing []string)
 
-	mu           sync.Mutex
-	collectedAt  time.Time
-	current      map[bulkhead.TenantID]TenantReport
-	missingItems []string
+	mu                     sync.Mutex
+	collectedAt            time.Time
+	currentReports         map[bulkhead.TenantID]TenantReport
+	missingReplicatedItems []string
 	// ID of the leader term in which the reports in the field acknowledged were received.
-	termID       string
-	acknowledged map[bulkhead.TenantID]TenantReport // the reports that the leader has received
+	leaderTermID        string
+	acknowledgedReports map[bulkhead.TenantID]TenantReport // the reports that the leader has received
 }
 
-// addChanges adds the unacknowledged reports to a renewal, along with the ID of the leader term
+// addChangedReports adds the unacknowledged reports to a renewal, along with the ID of the leader term
 // that has received the earlier reports. A tenant that has left the node gets an empty report.
-func (t *reportTracker) addChanges(req *renewRequest) {
+func (t *reportTracker) addChangedReports(req *renewLeaseRequest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.current == nil || time.Since(t.collectedAt) >= reportCollectInterval {
+	if t.currentReports == nil || time.Since(t.collectedAt) >= reportCollectInterval {
 		t.collectLocked()
 	}
 
-	for id, report := range t.current {
-		previous, ok := t.acknowledged[id]
+	for id, report := range t.currentReports {
+		previous, ok := t.acknowledgedReports[id]
 		changed := !ok || !previous.equal(report)
-		if changed && len(req.Reports) < maxReportsPerRenewal {
+		if changed && len(req.Reports) < maxTenantReportsPerLeaseRenewal {
 			req.Reports = append(req.Reports, report)
 		}
 	}
-	for id := range t.acknowledged {
-		if _, ok := t.current[id]; !ok && len(req.Reports) < maxReportsPerRenewal {
+	for id := range t.acknowledgedReports {
+		if _, ok := t.currentReports[id]; !ok && len(req.Reports) < maxTenantReportsPerLeaseRenewal {
 			req.Reports = append(req.Reports, TenantReport{Tenant: id})
 		}
 	}
-	req.TermID = t.termID
-	req.Missing = t.missingItems
+	req.TermID = t.leaderTermID
+	req.Missing = t.missingReplicatedItems
 }
 
 func (t *reportTracker) collectLocked() {
 	t.collectedAt = time.Now()
 	reports, missing := t.collect()
-	if len(missing) > maxMissingItems {
+	if len(missing) > maxReportedMissingItems {
 		missing = []string{wire.MissingAll}
 	}
-	t.missingItems = missing
-	t.current = map[bulkhead.TenantID]TenantReport{}
+	t.missingReplicatedItems = missing
+	t.currentReports = map[bulkhead.TenantID]TenantReport{}
 	for _, report := range reports {
-		t.current[report.Tenant] = report
+		t.currentReports[report.Tenant] = report
 	}
 }
 
 // acknowledge records that the leader of the given term has received the reports in sent. A new
 // leader has no earlier reports, so after a change of term all reports are sent again.
-func (t *reportTracker) acknowledge(termID string, sent renewRequest) {
+func (t *reportTracker) acknowledge(termID string, sent renewLeaseRequest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.termID != termID || t.acknowledged == nil {
-		t.termID = termID
-		t.acknowledged = map[bulkhead.TenantID]TenantReport{}
+	if t.leaderTermID != termID || t.acknowledgedReports == nil {
+		t.leaderTermID = termID
+		t.acknowledgedReports = map[bulkhead.TenantID]TenantReport{}
 		return
 	}
 
 	for _, report := range sent.Reports {
-		if _, ok := t.current[report.Tenant]; ok {
-			t.acknowledged[report.Tenant] = report
+		if _, ok := t.currentReports[report.Tenant]; ok {
+			t.acknowledgedReports[report.Tenant] = report
 		} else {
-			delete(t.acknowledged, report.Tenant)
+			delete(t.acknowledgedReports, report.Tenant)
 		}
 	}
 }

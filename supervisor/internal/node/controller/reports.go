@@ -17,26 +17,26 @@ const loadAverageWindow = 10 * time.Minute
 
 // reportStore holds the status that the nodes have reported to the leader in the current term.
 type reportStore struct {
-	mu             sync.Mutex
-	nodes          map[string]*nodeReport
-	loads          map[bulkhead.TenantID]float64 // moving average of each tenant's number of requests in flight
-	loadsUpdatedAt time.Duration
+	mu                  sync.Mutex
+	nodes               map[string]*nodeReport
+	averageLoadByTenant map[bulkhead.TenantID]float64 // moving average of each tenant's number of requests in flight
+	loadsUpdatedAt      time.Duration
 }
 
 // nodeReport is the accumulated status of one node.
 type nodeReport struct {
-	lastRenewal      renewRequest // the node's latest lease renewal; its Reports are moved to the field tenants
-	tenants          map[bulkhead.TenantID]TenantReport
-	divergedSections []string // sections of the state whose checksum differed from the leader's
+	lastRenewal           renewLeaseRequest // the node's latest lease renewal; its Reports are moved to the field tenants
+	tenants               map[bulkhead.TenantID]TenantReport
+	divergedStateSections []string // sections of the state whose checksum differed from the leader's
 }
 
 func newReportStore() *reportStore {
-	return &reportStore{nodes: map[string]*nodeReport{}, loads: map[bulkhead.TenantID]float64{}}
+	return &reportStore{nodes: map[string]*nodeReport{}, averageLoadByTenant: map[bulkhead.TenantID]float64{}}
 }
 
 // record merges a renewal into the node's status. A renewal contains only changes, so the stored
 // status is discarded if the node has restarted or has sent its earlier reports to another term.
-func (s *reportStore) record(node, termID string, req renewRequest) {
+func (s *reportStore) record(node, termID string, req renewLeaseRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stored := s.nodes[node]
@@ -63,8 +63,8 @@ func (s *reportStore) compareChecksums(node string, nodeChecksums, leaderChecksu
 			if theirs.Index != ours.Index {
 				continue
 			}
-			if diverged := theirs.Diff(ours); !slices.Equal(diverged, stored.divergedSections) {
-				stored.divergedSections = diverged
+			if diverged := theirs.Diff(ours); !slices.Equal(diverged, stored.divergedStateSections) {
+				stored.divergedStateSections = diverged
 				newlyDiverged = diverged
 			}
 		}
@@ -72,19 +72,19 @@ func (s *reportStore) compareChecksums(node string, nodeChecksums, leaderChecksu
 	return newlyDiverged
 }
 
-// divergedSections returns the sections of the state in which the node differs from the leader.
-func (s *reportStore) divergedSections(node string) []string {
+// divergedStateSections returns the sections of the state in which the node differs from the leader.
+func (s *reportStore) divergedStateSections(node string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if stored := s.nodes[node]; stored != nil {
-		return stored.divergedSections
+		return stored.divergedStateSections
 	}
 	return nil
 }
 
-// targetsInCooldown returns the upstream models that the node's workers currently skip after failures, sorted, as
+// upstreamsInCooldown returns the upstream models that the node's workers currently skip after failures, sorted, as
 // TENANT/PROVIDER/MODEL.
-func (s *reportStore) targetsInCooldown(node string) []string {
+func (s *reportStore) upstreamsInCooldown(node string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stored := s.nodes[node]
@@ -131,12 +131,12 @@ func sortByTenant(problems []wire.Unassigned) {
 }
 
 // lastRenewal returns the node's latest renewal, or false if it has sent none in this term.
-func (s *reportStore) lastRenewal(node string) (renewRequest, bool) {
+func (s *reportStore) lastRenewal(node string) (renewLeaseRequest, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stored := s.nodes[node]
 	if stored == nil {
-		return renewRequest{}, false
+		return renewLeaseRequest{}, false
 	}
 	return stored.lastRenewal, true
 }
@@ -155,15 +155,15 @@ func (s *reportStore) updateLoads(now time.Duration) {
 		}
 	}
 	for id, current := range inFlight {
-		average, ok := s.loads[id]
+		average, ok := s.averageLoadByTenant[id]
 		if !ok {
 			average = current
 		}
-		s.loads[id] = average + (current-average)*weight
+		s.averageLoadByTenant[id] = average + (current-average)*weight
 	}
-	for id := range s.loads {
+	for id := range s.averageLoadByTenant {
 		if _, ok := inFlight[id]; !ok {
-			delete(s.loads, id)
+			delete(s.averageLoadByTenant, id)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func (s *reportStore) updateLoads(now time.Duration) {
 func (s *reportStore) addReportedTenantStatus(tenant *placement.Tenant) (running bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	tenant.Load = s.loads[tenant.ID]
+	tenant.Load = s.averageLoadByTenant[tenant.ID]
 	tenant.Positions = map[string]placement.Position{}
 	for node, stored := range s.nodes {
 		report, ok := stored.tenants[tenant.ID]

@@ -20,7 +20,7 @@ import (
 func TestLeaderLearnsEveryTenantsStatusAlthoughNodesSendOnlyChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		truth := map[bulkhead.TenantID]TenantReport{}
-		for i := range maxReportsPerRenewal + 100 {
+		for i := range maxTenantReportsPerLeaseRenewal + 100 {
 			id := bulkhead.TenantID(fmt.Sprintf("t%04d", i))
 			truth[id] = TenantReport{Tenant: id, InFlight: i, Position: &placement.Position{Epoch: 1, Seq: uint64(i)}}
 		}
@@ -32,8 +32,8 @@ func TestLeaderLearnsEveryTenantsStatusAlthoughNodesSendOnlyChanges(t *testing.T
 		}}
 		renew := func(r *reportStore, id string, lost bool) int {
 			time.Sleep(reportCollectInterval)
-			in := renewRequest{Boot: "b"}
-			d.addChanges(&in)
+			in := renewLeaseRequest{Boot: "b"}
+			d.addChangedReports(&in)
 			r.record("n1", id, in)
 			if !lost {
 				d.acknowledge(id, in)
@@ -52,7 +52,7 @@ func TestLeaderLearnsEveryTenantsStatusAlthoughNodesSendOnlyChanges(t *testing.T
 		}
 		first := newReportStore()
 		for range 4 {
-			if n := renew(first, "first", false); n > maxReportsPerRenewal {
+			if n := renew(first, "first", false); n > maxTenantReportsPerLeaseRenewal {
 				t.Fatalf("%d reports in one renewal", n)
 			}
 		}
@@ -85,14 +85,14 @@ func TestLeaderLearnsEveryTenantsStatusAlthoughNodesSendOnlyChanges(t *testing.T
 func TestListOfFailingUpstreamsFollowsTheNodesLatestReport(t *testing.T) {
 	r := newReportStore()
 	report := func(targets ...string) {
-		r.record("n1", "x", renewRequest{Boot: "b", TermID: "x", Reports: []TenantReport{{Tenant: "acme", CoolingDown: targets}}})
+		r.record("n1", "x", renewLeaseRequest{Boot: "b", TermID: "x", Reports: []TenantReport{{Tenant: "acme", CoolingDown: targets}}})
 	}
 	report("main/small", "main/big")
-	if got := r.targetsInCooldown("n1"); !slices.Equal(got, []string{"acme/main/big", "acme/main/small"}) || r.targetsInCooldown("n2") != nil {
+	if got := r.upstreamsInCooldown("n1"); !slices.Equal(got, []string{"acme/main/big", "acme/main/small"}) || r.upstreamsInCooldown("n2") != nil {
 		t.Errorf("in cooldown: %q", got)
 	}
 	report()
-	if len(r.targetsInCooldown("n1")) != 0 {
+	if len(r.upstreamsInCooldown("n1")) != 0 {
 		t.Error("a recovered target is still listed as in cooldown")
 	}
 	if (TenantReport{CoolingDown: []string{"a/b"}}).equal(TenantReport{}) {
@@ -103,7 +103,7 @@ func TestListOfFailingUpstreamsFollowsTheNodesLatestReport(t *testing.T) {
 func TestTenantLoadIsASlowMovingAverage(t *testing.T) {
 	r := newReportStore()
 	report := func(inFlight int) {
-		r.record("n1", "x", renewRequest{Boot: "b", TermID: "x", Reports: []TenantReport{{Tenant: "acme", InFlight: inFlight}}})
+		r.record("n1", "x", renewLeaseRequest{Boot: "b", TermID: "x", Reports: []TenantReport{{Tenant: "acme", InFlight: inFlight}}})
 	}
 	load := func() float64 {
 		p := placement.Tenant{ID: "acme"}
@@ -126,7 +126,7 @@ func TestTenantLoadIsASlowMovingAverage(t *testing.T) {
 	}
 }
 
-func TestFollowerReportsStatusWithAndWithoutLeader(t *testing.T) {
+func TestFollowerReturnsClusterStatusWithAndWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()

@@ -108,8 +108,8 @@ func (l *leaderTerm) leaderStatus() wire.ClusterStatus {
 		}
 		if renewal, ok := l.reports.lastRenewal(node.ID); ok {
 			node.DiskFull = renewal.DiskFull
-			node.StateDiffers = l.reports.divergedSections(node.ID)
-			node.Cooldown = l.reports.targetsInCooldown(node.ID)
+			node.StateDiffers = l.reports.divergedStateSections(node.ID)
+			node.Cooldown = l.reports.upstreamsInCooldown(node.ID)
 			node.FsyncP99MS = float64(renewal.FsyncP99.Microseconds()) / 1000
 			node.Lag = commitIndex - min(commitIndex, renewal.AppliedIndex)
 		}
@@ -145,7 +145,7 @@ func (l *leaderTerm) placementProblems() []wire.Unassigned {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var problems []wire.Unassigned
-	for _, reasons := range []map[bulkhead.TenantID]string{l.unplacedReasons, l.unmovableReasons} {
+	for _, reasons := range []map[bulkhead.TenantID]string{l.unplacedTenantReasons, l.unmovableTenantReasons} {
 		for id, reason := range reasons {
 			problems = append(problems, wire.Unassigned{Tenant: id, Reason: reason})
 		}

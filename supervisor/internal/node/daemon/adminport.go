@@ -126,7 +126,7 @@ func (n *Node) newAdminAPI() (http.Handler, error) {
 		},
 		Billing: admin.BillingConfig{
 			Usage:       flushingLedger{n},
-			Statements:  n.archive,
+			Statements:  n.usageArchive,
 			Receipts:    n.receiptProver,
 			Alerter:     n.alerts,
 			FlushLedger: func() { n.flushUsage(nil) },

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	auditStartRetryDelay = 5 * time.Second // pause before recording the node's start is retried
+	auditStartEventRetryDelay = 5 * time.Second // pause before recording the node's start is retried
 	// Time limit for the audit event about a plugin binary with a wrong SHA-256.
 	auditDigestMismatchTimeout = 5 * time.Second
 	// Time limit for the audit event of a shutdown; short, because there may be no quorum.
@@ -34,7 +34,7 @@ type auditLog struct {
 	checkpointer *auditlog.Checkpointer
 	log          *zap.Logger
 
-	auditedMismatchDigests sync.Map // set of the plugin digests that recordDigestMismatch has recorded
+	reportedBadPluginDigests sync.Map // set of the plugin digests that recordPluginDigestMismatch has recorded
 }
 
 // signingKey returns the cluster's signer for log checkpoints, billing statements and erasure certificates, and the
@@ -118,12 +118,12 @@ func (a *auditLog) start(tasks taskGroup) {
 		func(ctx context.Context) { a.store.Run(ctx, a.recorder) },
 		func(ctx context.Context) { a.authFailures.Run(ctx, a.recorder) },
 		a.checkpointer.Run,
-		a.recordStart,
+		a.recordNodeStart,
 	)
 }
 
-// recordStart records that the node has started. It retries until it succeeds or ctx ends.
-func (a *auditLog) recordStart(ctx context.Context) {
+// recordNodeStart records that the node has started. It retries until it succeeds or ctx ends.
+func (a *auditLog) recordNodeStart(ctx context.Context) {
 	for {
 		err := a.recordNodeEvent(ctx, audit.Event{Action: auditlog.ActionStart, Result: audit.Done})
 		if err == nil || ctx.Err() != nil {
@@ -131,14 +131,14 @@ func (a *auditLog) recordStart(ctx context.Context) {
 		}
 		a.log.Warn("recording the start of the node failed; will retry", zap.Error(err))
 		select {
-		case <-time.After(auditStartRetryDelay):
+		case <-time.After(auditStartEventRetryDelay):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// recordStop records that the node is stopping. It gives up after auditStopEventTimeout.
-func (a *auditLog) recordStop() {
+// recordNodeStop records that the node is stopping. It gives up after auditStopEventTimeout.
+func (a *auditLog) recordNodeStop() {
 	ctx, cancel := context.WithTimeout(context.Background(), auditStopEventTimeout)
 	defer cancel()
 	if err := a.recordNodeEvent(ctx, audit.Event{Action: auditlog.ActionStop, Result: audit.Done}); err != nil {
@@ -146,9 +146,9 @@ func (a *auditLog) recordStop() {
 	}
 }
 
-// recordDigestMismatch records, once per digest, that a plugin's binary is not the registered one.
-func (a *auditLog) recordDigestMismatch(adapter, digest string) {
-	if _, recorded := a.auditedMismatchDigests.LoadOrStore(digest, true); recorded {
+// recordPluginDigestMismatch records, once per digest, that a plugin's binary is not the registered one.
+func (a *auditLog) recordPluginDigestMismatch(adapter, digest string) {
+	if _, recorded := a.reportedBadPluginDigests.LoadOrStore(digest, true); recorded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), auditDigestMismatchTimeout)
@@ -156,7 +156,7 @@ func (a *auditLog) recordDigestMismatch(adapter, digest string) {
 	event := audit.Event{Action: auditlog.ActionForged, Object: adapter + " " + digest, Result: audit.Denied}
 	if err := a.recordNodeEvent(ctx, event); err != nil {
 		// Forget the digest, so that the next start of the plugin retries recording the event.
-		a.auditedMismatchDigests.Delete(digest)
+		a.reportedBadPluginDigests.Delete(digest)
 	}
 }
 

@@ -22,8 +22,8 @@ import (
 // Only after this time does the absence of such a report mean that the node has the file.
 const maxMissingFileReportDelay = 10 * time.Second
 
-// openArchive sets up the archiving of past usage and receipts, and lets reports read the archive.
-func (n *Node) openArchive() error {
+// openUsageArchive sets up the archiving of past usage and receipts, and lets reports read the archive.
+func (n *Node) openUsageArchive() error {
 	signer, verifierKey, err := n.signingKey()
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func (n *Node) openArchive() error {
 		return fmt.Errorf("parse the cluster's verifier key: %w", err)
 	}
 
-	n.archive = archive.New(archive.Config{
+	n.usageArchive = archive.New(archive.Config{
 		Cluster:     n.cluster,
 		Files:       n.blobs.usage,
 		Keys:        n.secretBox,
@@ -48,12 +48,12 @@ func (n *Node) openArchive() error {
 			}
 		},
 	})
-	n.ledger.Archive = n.archive
+	n.ledger.Archive = n.usageArchive
 	n.receiptProver = &proof.Prover{
 		Cluster:          n.cluster,
 		Files:            n.blobs.usage,
 		ReplicationCheck: n.newMajorityReplicationCheck,
-		Statements:       n.archive,
+		Statements:       n.usageArchive,
 		Signer:           signer,
 		Key:              verifier,
 	}

@@ -26,9 +26,9 @@ const (
 const (
 	day = 24 * time.Hour
 
-	// usageRetention is how long a replaced usage file is kept, because a snapshot that is restored
+	// replacedUsageFileRetention is how long a replaced usage file is kept, because a snapshot that is restored
 	// may refer to it.
-	usageRetention = 3 * day
+	replacedUsageFileRetention = 3 * day
 
 	// weightCopyPruneInterval is how often the tenants' unused private copies of model weights are deleted.
 	weightCopyPruneInterval = time.Minute
@@ -37,11 +37,11 @@ const (
 // blobStores holds the files that are replicated to every node, because any node may have to run
 // any tenant.
 type blobStores struct {
-	plugins      *blob.Store
-	weights      *blob.Store
-	usage        *blob.Store
-	audit        *blob.Store
-	weightClones *weights.Store // each tenant's private copies of model weight files; not replicated
+	plugins            *blob.Store
+	weights            *blob.Store
+	usage              *blob.Store
+	audit              *blob.Store
+	tenantWeightCopies *weights.Store // each tenant's private copies of model weight files; not replicated
 }
 
 // openBlobStores opens all stores except that of the audit log, which openAuditBlobs opens earlier.
@@ -57,19 +57,19 @@ func (n *Node) openBlobStores() error {
 		Mode:          0o400,
 		ScrubInterval: 7 * day, // only weekly, because verifying the checksums reads many gigabytes
 		Referenced:    n.referencedWeights,
-		OwnerAllowed:  n.mayOwnWeights,
+		OwnerAllowed:  n.mayOwnModelWeights,
 	})
 	n.blobs.usage = n.openBlobStore(blob.Config{
 		Class:         usageBlobClass,
 		Mode:          0o400,
 		ScrubInterval: day,
-		Retention:     usageRetention,
+		Retention:     replacedUsageFileRetention,
 		Referenced:    n.referencedUsageFiles,
 		OwnerAllowed:  n.tenantMayOwnFiles,
 	})
 
 	var err error
-	n.blobs.weightClones, err = weights.Open(weights.Config{Dir: n.cfg.DataDir, View: n.view, CheckSpace: n.checkSpace})
+	n.blobs.tenantWeightCopies, err = weights.Open(weights.Config{Dir: n.cfg.DataDir, View: n.view, CheckSpace: n.checkSpace})
 	return err
 }
 
@@ -111,7 +111,7 @@ func (n *Node) referencedWeights() map[string]blob.Item {
 	files := map[string]blob.Item{}
 	for _, object := range n.view().Objects(manifest.KindWeights) {
 		owner := weights.OwnerDir(object.Tenant)
-		if !n.mayOwnWeights(owner) {
+		if !n.mayOwnModelWeights(owner) {
 			continue
 		}
 		for _, file := range object.Spec.(*manifest.Weights).Files {
@@ -159,9 +159,9 @@ func (n *Node) tenantMayOwnFiles(tenant string) bool {
 	return ok && !tenants.Erasing(view, t)
 }
 
-// mayOwnWeights reports whether model weight files may be kept for owner: it must be the platform, or a tenant that
+// mayOwnModelWeights reports whether model weight files may be kept for owner: it must be the platform, or a tenant that
 // exists and is not being erased.
-func (n *Node) mayOwnWeights(owner string) bool {
+func (n *Node) mayOwnModelWeights(owner string) bool {
 	return owner == weights.OwnerDir("") || n.tenantMayOwnFiles(owner)
 }
 
@@ -177,8 +177,8 @@ func (s *blobStores) registerHandlers() {
 	}
 }
 
-// missingItems returns the names of the replicated files that are missing or damaged on this node.
-func (s *blobStores) missingItems() []string {
+// missingFiles returns the names of the replicated files that are missing or damaged on this node.
+func (s *blobStores) missingFiles() []string {
 	var items []string
 	for _, store := range s.replicatedStores() {
 		items = append(items, store.Missing()...)
@@ -199,7 +199,7 @@ func (s *blobStores) start(tasks taskGroup, watch func() (<-chan struct{}, func(
 		ticker := time.NewTicker(weightCopyPruneInterval)
 		defer ticker.Stop()
 		for {
-			if err := s.weightClones.Prune(); err != nil {
+			if err := s.tenantWeightCopies.Prune(); err != nil {
 				log.Warn("deleting unused clones of weights failed", zap.Error(err))
 			}
 			select {

@@ -75,7 +75,7 @@ func writeCertificate(t *testing.T, files configs.TLS, serial int64, truncateBy 
 }
 
 // The current client CAs also apply to resumed sessions. The admin port needs no client certificate.
-func TestDataPortRequiresCertificateFromCurrentClientCA(t *testing.T) {
+func TestInferencePortRequiresClientCertificateFromCurrentCA(t *testing.T) {
 	dir := t.TempDir()
 	pair := func(name string, serial int64) configs.TLS {
 		f := configs.TLS{CertFile: filepath.Join(dir, name+".crt"), KeyFile: filepath.Join(dir, name+".key")}

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// transferTimeout limits how long Transfer waits for a new leader.
-const transferTimeout = 5 * time.Second
+// leadershipTransferTimeout limits how long Transfer waits for a new leader.
+const leadershipTransferTimeout = 5 * time.Second
 
 // clusterAdmin implements admin.Membership. The parameter opID of its methods identifies the
 // operator's request, so that a retry is applied only once.
@@ -80,7 +80,7 @@ func (a *clusterAdmin) SetDraining(ctx context.Context, opID, node string, drain
 
 // Transfer implements admin.Membership. It returns the new leader once there is one.
 func (a *clusterAdmin) Transfer(ctx context.Context, target string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leadershipTransferTimeout)
 	defer cancel()
 	changed, stop := a.cluster.LeaderChanged()
 	defer stop()

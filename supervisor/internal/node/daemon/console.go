@@ -20,7 +20,7 @@ func (n *Node) newConsole(api http.Handler) (http.Handler, error) {
 		API:           api,
 		Sessions:      &n.sessions,
 		Node:          n.cfg.NodeID,
-		Launch:        n.launchCheck,
+		Launch:        n.checkProductionReadiness,
 		OnAuthFailure: n.authFailureCounter("admin"),
 		Log:           n.log.Named("console"),
 	}
@@ -43,9 +43,9 @@ func (n *Node) NewConsoleLink(user, token string) string {
 	return n.sessions.NewLink(user, token).Link
 }
 
-// launchCheck checks whether a team's setup is ready for production (see package launchcheck), with test
+// checkProductionReadiness checks whether a team's setup is ready for production (see package launchcheck), with test
 // requests to this node's own inference port.
-func (n *Node) launchCheck(ctx context.Context, api *client.Client, team, model string) (any, error) {
+func (n *Node) checkProductionReadiness(ctx context.Context, api *client.Client, team, model string) (any, error) {
 	scheme := "http://"
 	transport := &http.Transport{DisableKeepAlives: true}
 	if n.certs != nil {

@@ -44,8 +44,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// openTimeout limits how long Open may take. It is generous because it only has to catch hangs.
-const openTimeout = time.Minute
+// nodeOpenTimeout limits how long Open may take. It is generous because it only has to catch hangs.
+const nodeOpenTimeout = time.Minute
 
 // maxSocketDirLen is the maximum length in bytes of the socket directory's path. It leaves room
 // for file names within the 107 bytes that the path of a Unix socket may have.
@@ -64,34 +64,34 @@ type Node struct {
 	keyShares *keyShares
 
 	// Cluster membership and replicated state.
-	peers      peerDirectory
-	transport  *transport.Transport // Raft and calls between nodes
-	streams    *streams.Mux         // tenant requests and journal replication between nodes
-	cluster    *cluster.Node
-	replicas   *replica.Store
-	leasePage  *lease.Page
-	controller *controller.Controller
-	agent      *controller.Agent
-	disk       *diskMonitor
-	blobs      blobStores
+	peers             peerDirectory
+	transport         *transport.Transport // Raft and calls between nodes
+	streams           *streams.Mux         // tenant requests and journal replication between nodes
+	cluster           *cluster.Node
+	replicas          *replica.Store
+	leaseSharedMemory *lease.Page
+	controller        *controller.Controller
+	agent             *controller.Agent
+	disk              *diskMonitor
+	blobs             blobStores
 
 	// Workers and hosted models.
-	spawner      *spawn.Spawner
-	tenants      *tenants.Manager
-	models       *models.Manager
-	gpu          gpu.Driver // nil if the node has no GPU
-	sliceManager *gpuslice.Manager
-	erasure      *erasureTasks
+	spawner         *spawn.Spawner
+	tenants         *tenants.Manager
+	models          *models.Manager
+	gpu             gpu.Driver // nil if the node has no GPU
+	gpuSliceManager *gpuslice.Manager
+	erasure         *tenantErasureTasks
 
 	// Billing and auditing.
 	ledger        *ledger.Ledger
-	archive       *archive.Archive
+	usageArchive  *archive.Archive
 	receiptProver *proof.Prover
 	alerts        *alerting.Monitor
 	audit         *auditLog
 
 	// The data port and the admin port.
-	keyTable      *keytable.Table
+	apiKeyTable   *keytable.Table
 	router        *relay.Router
 	gateway       *gateway.Gateway
 	certs         *certReloader      // nil if TLS is not configured
@@ -101,15 +101,15 @@ type Node struct {
 	metrics       *prometheus.Registry
 	telemetry     *telemetry.Telemetry
 
-	// journalDamage maps the ID of a tenant's journal (state.Tenant.LogID) to the corruption that the periodic
+	// corruptionByJournal maps the ID of a tenant's journal (state.Tenant.LogID) to the corruption that the periodic
 	// integrity check found in it. It covers only journals without replicas.
-	journalDamage sync.Map
+	corruptionByJournal sync.Map
 
-	firstLease    chan struct{} // closed when the node acquires a lease for the first time
-	leaseAcquired chan struct{} // signaled whenever the node acquires a lease; buffers one signal
-	shuttingDown  atomic.Bool   // set when Run begins to drain
-	fatalErrors   chan error    // receives the error that stops the node; buffers one error
-	closers       []func()      // cleanup functions, in the order of opening
+	firstLeaseAcquired chan struct{} // closed when the node acquires a lease for the first time
+	leaseAcquired      chan struct{} // signaled whenever the node acquires a lease; buffers one signal
+	shuttingDown       atomic.Bool   // set when Run begins to drain
+	fatalErrors        chan error    // receives the error that stops the node; buffers one error
+	closers            []func()      // cleanup functions, in the order of opening
 }
 
 // Options holds the settings that come from the program instead of the configuration file.
@@ -126,16 +126,16 @@ func Open(ctx context.Context, cfg configs.Server, opts Options) (*Node, error) 
 		return nil, err
 	}
 	n := &Node{
-		cfg:           cfg,
-		log:           log,
-		version:       opts.Version,
-		metrics:       prometheus.NewRegistry(),
-		firstLease:    make(chan struct{}),
-		leaseAcquired: make(chan struct{}, 1),
-		fatalErrors:   make(chan error, 1),
+		cfg:                cfg,
+		log:                log,
+		version:            opts.Version,
+		metrics:            prometheus.NewRegistry(),
+		firstLeaseAcquired: make(chan struct{}),
+		leaseAcquired:      make(chan struct{}, 1),
+		fatalErrors:        make(chan error, 1),
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, openTimeout)
+	ctx, cancel := context.WithTimeout(ctx, nodeOpenTimeout)
 	defer cancel()
 	steps := []func() error{
 		n.makeDirectories,
@@ -149,13 +149,13 @@ func Open(ctx context.Context, cfg configs.Server, opts Options) (*Node, error) 
 		n.openAuditLog,
 		n.openSSO,
 		n.openKeyShares,
-		n.openTenants,
+		n.openLedgerAndTenantManager,
 		n.openBlobStores,
-		n.openArchive,
+		n.openUsageArchive,
 		n.openGPUSliceManager,
-		n.openModels,
+		n.openHostedModelManager,
 		n.openRouter,
-		n.openErasure,
+		n.openTenantErasure,
 		n.openAlerting,
 		n.openController,
 		n.openDataPort,

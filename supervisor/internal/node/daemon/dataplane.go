@@ -24,7 +24,7 @@ func (n *Node) openRouter() error {
 	var err error
 	n.router, err = relay.New(relay.Config{
 		Node:             n.cfg.NodeID,
-		Table:            n.keyTable,
+		Table:            n.apiKeyTable,
 		Workers:          relay.Local{Manager: n.tenants},
 		Dialer:           n.streams,
 		Caller:           n.transport,
@@ -50,7 +50,7 @@ func (n *Node) openDataPort() error {
 	}
 
 	deps := gatewayDeps{
-		keys:           &apiKeys{table: n.keyTable, ready: n.canServe},
+		keys:           &apiKeys{table: n.apiKeyTable, ready: n.canServe},
 		onAuthFailure:  n.authFailureCounter("data"),
 		router:         n.router,
 		tls:            n.certs.dataPortConfig(),
@@ -60,7 +60,7 @@ func (n *Node) openDataPort() error {
 		log:            n.log.Named("gateway"),
 	}
 	if n.sso != nil {
-		deps.tokens = &userTokens{sso: n.sso, table: n.keyTable}
+		deps.tokens = &userTokens{sso: n.sso, table: n.apiKeyTable}
 	}
 	n.gateway, err = newGateway(&n.cfg, deps)
 	if err != nil {

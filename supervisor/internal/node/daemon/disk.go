@@ -16,9 +16,9 @@ import (
 const (
 	diskCheckInterval = time.Second
 
-	// defaultMinFree is the default of the setting journal.min_free: the free disk space in bytes below which
+	// defaultMinFreeDiskBytes is the default of the setting journal.min_free: the free disk space in bytes below which
 	// journals accept no more records. Workers and the replica store have the same default.
-	defaultMinFree = 256 << 20
+	defaultMinFreeDiskBytes = 256 << 20
 )
 
 // diskMonitor watches the free space in the data directory. It checks in the background, so that
@@ -77,7 +77,7 @@ func (m *diskMonitor) check() {
 
 // minFreeBytes returns the free space in bytes below which journals accept no more records.
 func (n *Node) minFreeBytes() int64 {
-	return cmp.Or(int64(n.cfg.Journal.MinFree), defaultMinFree)
+	return cmp.Or(int64(n.cfg.Journal.MinFree), defaultMinFreeDiskBytes)
 }
 
 // checkSpace returns an error if writing size more bytes would leave too little space for journals.

@@ -33,7 +33,7 @@ func TestDiskStaysMarkedFullUntilWellAboveTheFreeSpaceThreshold(t *testing.T) {
 	}
 }
 
-func TestFreeBytesMeasuresOnlyExistingDirectories(t *testing.T) {
+func TestMeasuringFreeDiskSpaceFailsForMissingDirectory(t *testing.T) {
 	if free, err := freeBytes(t.TempDir()); err != nil || free <= 0 {
 		t.Errorf("got %d bytes, %v", free, err)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 )
 
-// erasureTasks groups the node's components of tenant erasure.
-type erasureTasks struct {
+// tenantErasureTasks groups the node's components of tenant erasure.
+type tenantErasureTasks struct {
 	driver   *erasure.Driver   // advances erasures while this node is the leader
 	agent    *erasure.Agent    // destroys the tenant's data on this node
 	exporter *erasure.Exporter // exports the tenant's data before it is destroyed
@@ -23,8 +23,8 @@ type isLeaderFunc func() bool
 // Leading implements erasure.Leadership.
 func (f isLeaderFunc) Leading() bool { return f() }
 
-// openErasure creates the components of tenant erasure.
-func (n *Node) openErasure() error {
+// openTenantErasure creates the components of tenant erasure.
+func (n *Node) openTenantErasure() error {
 	signer, verifierKey, err := n.signingKey()
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (n *Node) openErasure() error {
 		Audit:       n.audit.store,
 		VerifierKey: verifierKey,
 	})
-	n.erasure = &erasureTasks{driver: driver, agent: agent, exporter: exporter}
+	n.erasure = &tenantErasureTasks{driver: driver, agent: agent, exporter: exporter}
 	return nil
 }
 
@@ -85,6 +85,6 @@ func (e tenantEraser) EraseFiles(ctx context.Context, id bulkhead.TenantID) erro
 	return errors.Join(
 		e.blobs.weights.DeleteOwner(weights.OwnerDir(id)),
 		e.blobs.usage.DeleteOwner(string(id)),
-		e.blobs.weightClones.DeleteTenant(id),
+		e.blobs.tenantWeightCopies.DeleteTenant(id),
 	)
 }

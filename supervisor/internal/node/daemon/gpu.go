@@ -35,7 +35,7 @@ func (n *Node) openGPUSliceManager() error {
 		return err
 	}
 
-	n.sliceManager, err = gpuslice.Open(gpuslice.Config{
+	n.gpuSliceManager, err = gpuslice.Open(gpuslice.Config{
 		Node:    n.cfg.NodeID,
 		Cluster: n.cluster,
 		Driver:  n.gpu,
@@ -48,7 +48,7 @@ func (n *Node) openGPUSliceManager() error {
 	if err != nil {
 		return err
 	}
-	n.sliceManager.SetServing(false) // no slices are allocated or billed until the node acquires its lease
+	n.gpuSliceManager.SetServing(false) // no slices are allocated or billed until the node acquires its lease
 	return nil
 }
 
@@ -67,8 +67,8 @@ func (n *Node) openGPUDriver() error {
 	return nil
 }
 
-// chargeRequest asks another node to bill one of its tenants for GPU slice time; see callChargeSlice.
-type chargeRequest struct {
+// gpuSliceChargeRequest asks another node to bill one of its tenants for GPU slice time; see callChargeSlice.
+type gpuSliceChargeRequest struct {
 	Tenant bulkhead.TenantID  `json:"tenant"`
 	Usage  control.SliceUsage `json:"usage"`
 }
@@ -77,14 +77,14 @@ type chargeRequest struct {
 // than the one that held the slice.
 func (n *Node) chargeSliceUsage(ctx context.Context, tenant bulkhead.TenantID, usage control.SliceUsage) error {
 	if node, remote := n.remoteNodeOf(tenant); remote {
-		return n.transport.Call(ctx, node, callChargeSlice, chargeRequest{tenant, usage}, nil)
+		return n.transport.Call(ctx, node, callChargeSlice, gpuSliceChargeRequest{tenant, usage}, nil)
 	}
 	return n.tenants.Charge(ctx, tenant, usage)
 }
 
 // handleSliceUsageCharge handles callChargeSlice: it bills a tenant of this node for the time in which it held a
 // GPU slice.
-func (n *Node) handleSliceUsageCharge(ctx context.Context, req chargeRequest) (struct{}, error) {
+func (n *Node) handleSliceUsageCharge(ctx context.Context, req gpuSliceChargeRequest) (struct{}, error) {
 	return struct{}{}, n.tenants.Charge(ctx, req.Tenant, req.Usage)
 }
 

@@ -69,7 +69,7 @@ func (n *Node) openController() error {
 			Labels:    n.cfg.Node.Labels,
 		},
 		EarlierBoots:    earlierBoots,
-		Page:            n.leasePage,
+		Page:            n.leaseSharedMemory,
 		KillWorkers:     n.onLeaseLost,
 		OnLeaseAcquired: n.onLeaseAcquired,
 		IsSoleMember:    n.isSoleMember,
@@ -100,8 +100,8 @@ func (n *Node) runAgent(ctx context.Context) {
 
 // onLeaseLost kills all workers. Model servers keep running, but are unreachable without workers.
 func (n *Node) onLeaseLost() {
-	n.peers.upToDate.Store(false)
-	n.sliceManager.SetServing(false)
+	n.peers.hasCurrentMemberList.Store(false)
+	n.gpuSliceManager.SetServing(false)
 	n.tenants.KillAll()
 }
 
@@ -112,16 +112,16 @@ func (n *Node) onLeaseAcquired() {
 		n.fail(err)
 		return
 	}
-	n.peers.upToDate.Store(true)
-	n.sliceManager.SetServing(true)
+	n.peers.hasCurrentMemberList.Store(true)
+	n.gpuSliceManager.SetServing(true)
 	if err := n.tenants.Resume(); err != nil {
 		n.log.Warn("looking for uncommitted receipts failed", zap.Error(err))
 	}
 
 	select {
-	case <-n.firstLease:
+	case <-n.firstLeaseAcquired:
 	default:
-		close(n.firstLease)
+		close(n.firstLeaseAcquired)
 	}
 	select {
 	case n.leaseAcquired <- struct{}{}:
@@ -129,10 +129,10 @@ func (n *Node) onLeaseAcquired() {
 	}
 }
 
-// recoverMovedTenants runs until ctx ends. Whenever the node acquires a lease, it starts the workers
+// recoverUnbilledUsageOfMovedTenants runs until ctx ends. Whenever the node acquires a lease, it starts the workers
 // of tenants that ran here and have since moved to other nodes. The replicas of their journals on
 // this node may contain requests that are not billed yet.
-func (n *Node) recoverMovedTenants(ctx context.Context) {
+func (n *Node) recoverUnbilledUsageOfMovedTenants(ctx context.Context) {
 	for {
 		select {
 		case <-n.leaseAcquired:
@@ -157,9 +157,9 @@ func (n *Node) recoverMovedTenants(ctx context.Context) {
 	}
 }
 
-// watchForExpulsion stops the node if it was removed from the cluster. The node gets no message
+// stopIfRemovedFromCluster stops the node if it was removed from the cluster. The node gets no message
 // about that: the other nodes only refuse its connections.
-func (n *Node) watchForExpulsion(ctx context.Context) {
+func (n *Node) stopIfRemovedFromCluster(ctx context.Context) {
 	ticker := time.NewTicker(expulsionCheckInterval)
 	defer ticker.Stop()
 	for {
@@ -217,7 +217,7 @@ func (n *Node) reportToLeader() (reports []controller.TenantReport, missing []st
 		reports = append(reports, *report)
 	}
 
-	missing = n.blobs.missingItems()
+	missing = n.blobs.missingFiles()
 	for _, id := range n.keyShares.exchange.Missing() {
 		missing = append(missing, wire.ShareItem(id))
 	}

@@ -40,7 +40,7 @@ type peerDirectory struct {
 	identity *member.Identity
 	state    atomic.Pointer[state.State] // nil until the Raft log is open
 	// True while this node holds a lease, which guarantees that the field state lists all members.
-	upToDate atomic.Bool
+	hasCurrentMemberList atomic.Bool
 }
 
 // checkMember returns an error if node is not a member of the cluster. Without a lease, this
@@ -55,7 +55,7 @@ func (d *peerDirectory) checkMember(node string) error {
 	if _, known := view.Node(node); known {
 		return nil
 	}
-	if view.Removed(node) || d.upToDate.Load() {
+	if view.Removed(node) || d.hasCurrentMemberList.Load() {
 		return fmt.Errorf("node %s is not a member of the cluster", node)
 	}
 	return nil
@@ -138,10 +138,10 @@ func (n *Node) openTransport() error {
 
 // openCluster opens the Raft log and applies it.
 func (n *Node) openCluster(ctx context.Context) error {
-	n.keyTable = keytable.NewTable()
+	n.apiKeyTable = keytable.NewTable()
 	onApply := func(st *state.State) {
 		n.peers.state.Store(st)
-		n.keyTable.Sync(st)
+		n.apiKeyTable.Sync(st)
 	}
 
 	var err error
@@ -214,9 +214,9 @@ func (n *Node) registerPeerHandlers() {
 	n.router.Register(n.streams, n.transport)
 	n.blobs.registerHandlers()
 	n.keyShares.exchange.Register(n.transport)
-	n.transport.HandleBody(callRestoreSnapshot, n.handleRestore)
+	n.transport.HandleBody(callRestoreSnapshot, n.handleSnapshotRestore)
 	n.transport.HandleCall(callReloadKey, jsonHandler(n.handleReloadKey))
-	n.transport.HandleCall(callFlushUsage, jsonHandler(n.handleFlush))
+	n.transport.HandleCall(callFlushUsage, jsonHandler(n.handleUsageFlush))
 	n.transport.HandleCall(callChargeSlice, jsonHandler(n.handleSliceUsageCharge))
 	n.transport.HandleCall(callModelStatus, jsonHandler(n.localModelStatus))
 	n.transport.HandleCall(callWorkerStatus, jsonHandler(n.localWorkerStatus))

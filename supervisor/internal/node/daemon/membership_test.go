@@ -76,7 +76,7 @@ func TestUnknownPeersAreAcceptedOnlyWhileLocalStateMayBeOutdated(t *testing.T) {
 		{"unknown", false, true},
 		{"unknown", true, false},
 	} {
-		peers.upToDate.Store(tc.upToDate)
+		peers.hasCurrentMemberList.Store(tc.upToDate)
 		if err := peers.checkMember(tc.node); (err == nil) != tc.wantAccepted {
 			t.Errorf("%+v: got %v", tc, err)
 		}
@@ -90,15 +90,15 @@ func TestJournalIsReplicatedOnceASecondNodeJoins(t *testing.T) {
 		&command.Apply{Upsert: []manifest.Object{tenantObject("acme")}},
 		&command.Assign{Moves: []command.Move{{Tenant: "acme", To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "disk-n1"}}}}},
 	)
-	if isReplicated(view, "acme") {
+	if isJournalReplicated(view, "acme") {
 		t.Error("the journal is replicated in a cluster of one")
 	}
-	if !isReplicated(mustApply(t, st, joinCommands("n2")...), "acme") {
+	if !isJournalReplicated(mustApply(t, st, joinCommands("n2")...), "acme") {
 		t.Error("the journal is not replicated in a cluster of two")
 	}
 }
 
-func TestServeRefusesDataOfEarlierBuildWithoutWriting(t *testing.T) {
+func TestServerRefusesDataDirectoryInOldFormatAndLeavesItUnchanged(t *testing.T) {
 	cfg := configs.Defaults()
 	cfg.DataDir = t.TempDir()
 	if err := os.Mkdir(filepath.Join(cfg.DataDir, "cluster"), 0o700); err != nil {

@@ -27,7 +27,7 @@ func (n *Node) registerMetrics() {
 		collectorFunc(func(out metricSink) {
 			view := n.view()
 			collectWorkerMetrics(out, n.tenants.Statuses())
-			collectSliceMetrics(out, n.sliceManager.Loads())
+			collectGPUSliceMetrics(out, n.gpuSliceManager.Loads())
 			collectCardinalityMetrics(out, view.TenantsAtCardinalityLimit())
 			collectAlertMetrics(out, view)
 		}),
@@ -95,9 +95,9 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 	}
 }
 
-// collectSliceMetrics exports the load of GPU slices. It skips negative values, which mean that the
+// collectGPUSliceMetrics exports the load of GPU slices. It skips negative values, which mean that the
 // hardware does not report the value.
-func collectSliceMetrics(out metricSink, loads []gpuslice.Load) {
+func collectGPUSliceMetrics(out metricSink, loads []gpuslice.Load) {
 	for _, load := range loads {
 		labels := prometheus.Labels{"tenant": load.Tenant, "claim": load.Claim}
 		if load.MemoryBytes >= 0 {

@@ -45,7 +45,7 @@ func TestGPULoadAndCardinalityLimitMetricsAreExportedPerTenant(t *testing.T) {
 			{Tenant: "acme", SliceTime: map[string]time.Duration{"1g.18gb": 90 * time.Second, "cpu": 1500 * time.Millisecond}},
 			{Tenant: "globex"},
 		})
-		collectSliceMetrics(out, []gpuslice.Load{{Tenant: "acme", Claim: "a", Sample: gpu.Sample{MemoryBytes: 5, Busy: -1}}})
+		collectGPUSliceMetrics(out, []gpuslice.Load{{Tenant: "acme", Claim: "a", Sample: gpu.Sample{MemoryBytes: 5, Busy: -1}}})
 		collectCardinalityMetrics(out, []bulkhead.TenantID{"globex"})
 	}
 	for name, want := range map[string]map[string]float64{

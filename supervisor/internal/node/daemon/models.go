@@ -9,14 +9,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models"
 )
 
-// openModels creates the manager of hosted models. Node.propagateStateChanges makes it start their servers.
-func (n *Node) openModels() error {
+// openHostedModelManager creates the manager of hosted models. Node.propagateStateChanges makes it start their servers.
+func (n *Node) openHostedModelManager() error {
 	n.models = models.New(models.Config{
 		Node:         n.cfg.NodeID,
 		State:        n.view,
-		Slices:       n.sliceManager,
+		Slices:       n.gpuSliceManager,
 		Spawner:      n.spawner,
-		Weights:      n.blobs.weightClones,
+		Weights:      n.blobs.tenantWeightCopies,
 		Driver:       n.gpu,
 		Engines:      n.cfg.Engines,
 		DrainTimeout: n.cfg.Gateway.DrainTimeout,
@@ -26,8 +26,8 @@ func (n *Node) openModels() error {
 	return nil
 }
 
-// modelsRequest asks a node for the status of a tenant's hosted models; see callModelStatus.
-type modelsRequest struct {
+// modelStatusRequest asks a node for the status of a tenant's hosted models; see callModelStatus.
+type modelStatusRequest struct {
 	Tenant   bulkhead.TenantID `json:"tenant"`
 	OutputOf string            `json:"output_of"` // model whose server output to include; may be empty
 }
@@ -37,7 +37,7 @@ type hostedModels struct{ node *Node }
 
 // Models implements admin.Models.
 func (h hostedModels) Models(ctx context.Context, tenant bulkhead.TenantID, outputOf string) (wire.HostedModels, error) {
-	req := modelsRequest{Tenant: tenant, OutputOf: outputOf}
+	req := modelStatusRequest{Tenant: tenant, OutputOf: outputOf}
 	node, remote := h.node.remoteNodeOf(tenant)
 	if !remote {
 		return h.node.localModelStatus(ctx, req)
@@ -50,7 +50,7 @@ func (h hostedModels) Models(ctx context.Context, tenant bulkhead.TenantID, outp
 }
 
 // localModelStatus returns the status of a tenant's models on this node. It handles callModelStatus.
-func (n *Node) localModelStatus(_ context.Context, req modelsRequest) (wire.HostedModels, error) {
+func (n *Node) localModelStatus(_ context.Context, req modelStatusRequest) (wire.HostedModels, error) {
 	result := wire.HostedModels{Models: []wire.HostedModel{}}
 	for _, status := range n.models.Status(req.Tenant) {
 		result.Models = append(result.Models, wire.HostedModel{

@@ -16,15 +16,15 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// removalFixture is the clusterAdmin of node n1. The nodes n2 and n3 exist only in its state.
-type removalFixture struct {
+// nodeRemovalFixture is the clusterAdmin of node n1. The nodes n2 and n3 exist only in its state.
+type nodeRemovalFixture struct {
 	*clusterAdmin
 	t    *testing.T
 	logs *observer.ObservedLogs
 }
 
-// newRemovalFixture creates the tenants in votersByTenant, with replicas on the listed nodes.
-func newRemovalFixture(t *testing.T, votersByTenant map[bulkhead.TenantID][]string) *removalFixture {
+// newNodeRemovalFixture creates the tenants in votersByTenant, with replicas on the listed nodes.
+func newNodeRemovalFixture(t *testing.T, votersByTenant map[bulkhead.TenantID][]string) *nodeRemovalFixture {
 	t.Helper()
 	raft, err := cluster.Open(t.Context(), cluster.Config{NodeID: "n1", Dir: t.TempDir(), FailStop: func(err error) { t.Error(err) }})
 	if err != nil {
@@ -33,7 +33,7 @@ func newRemovalFixture(t *testing.T, votersByTenant map[bulkhead.TenantID][]stri
 	t.Cleanup(func() { raft.Close() })
 	core, logs := observer.New(zap.ErrorLevel)
 	noStatus := func(context.Context) wire.ClusterStatus { return wire.ClusterStatus{} }
-	f := &removalFixture{clusterAdmin: &clusterAdmin{cluster: raft, status: noStatus, log: zap.New(core)}, t: t, logs: logs}
+	f := &nodeRemovalFixture{clusterAdmin: &clusterAdmin{cluster: raft, status: noStatus, log: zap.New(core)}, t: t, logs: logs}
 
 	f.mustPropose(initCommand())
 	f.mustPropose(joinCommands("n2")...)
@@ -52,7 +52,7 @@ func newRemovalFixture(t *testing.T, votersByTenant map[bulkhead.TenantID][]stri
 	return f
 }
 
-func (f *removalFixture) mustPropose(commands ...command.Command) {
+func (f *nodeRemovalFixture) mustPropose(commands ...command.Command) {
 	f.t.Helper()
 	for _, cmd := range commands {
 		if _, err := f.cluster.Propose(f.t.Context(), cmd); err != nil {
@@ -62,7 +62,7 @@ func (f *removalFixture) mustPropose(commands ...command.Command) {
 }
 
 // checkVoters fails the test unless the tenant's voters are on exactly the given nodes.
-func (f *removalFixture) checkVoters(id bulkhead.TenantID, want ...string) {
+func (f *nodeRemovalFixture) checkVoters(id bulkhead.TenantID, want ...string) {
 	f.t.Helper()
 	tenant, _ := f.cluster.State().View().Tenant(id)
 	var got []string
@@ -75,7 +75,7 @@ func (f *removalFixture) checkVoters(id bulkhead.TenantID, want ...string) {
 }
 
 // checkRemove removes a node and checks the error code. An empty wantCode means success.
-func (f *removalFixture) checkRemove(node string, acceptLoss bool, wantCode bulkhead.Code) {
+func (f *nodeRemovalFixture) checkRemove(node string, acceptLoss bool, wantCode bulkhead.Code) {
 	f.t.Helper()
 	err := f.Remove(f.t.Context(), rand.Text(), node, acceptLoss)
 	var code bulkhead.Code
@@ -91,7 +91,7 @@ func (f *removalFixture) checkRemove(node string, acceptLoss bool, wantCode bulk
 }
 
 func TestForcedNodeRemovalDropsLostReplicasOnlyWhereQuorumIsLost(t *testing.T) {
-	f := newRemovalFixture(t, map[bulkhead.TenantID][]string{
+	f := newNodeRemovalFixture(t, map[bulkhead.TenantID][]string{
 		"three": {"n1", "n2", "n3"}, "two": {"n1", "n2"}, "away": {"n3"}, "own": {"n1"}, "new": nil,
 	})
 	f.checkRemove("n9", false, bulkhead.CodeNodeUnknown)
@@ -128,7 +128,7 @@ func TestForcedNodeRemovalDropsLostReplicasOnlyWhereQuorumIsLost(t *testing.T) {
 func TestNodeWithLastIntactReplicaIsNotRemoved(t *testing.T) {
 	items := []string{wire.ShareItem("three"), wire.PluginItem("ab12"), wire.AuditFileItem("ab12"), wire.JournalItem("three"), wire.MissingAll}
 	for _, item := range items {
-		f := newRemovalFixture(t, map[bulkhead.TenantID][]string{"three": {"n1", "n2", "n3"}})
+		f := newNodeRemovalFixture(t, map[bulkhead.TenantID][]string{"three": {"n1", "n2", "n3"}})
 		status := wire.ClusterStatus{Nodes: []wire.NodeStatus{
 			{ID: "n1", Alive: true},
 			{ID: "n2", Alive: true, Missing: []string{"share/other", item}},
@@ -151,7 +151,7 @@ func TestDataStoredOnNoOtherLiveNodeIsDetected(t *testing.T) {
 		return wire.NodeStatus{ID: id, Alive: true, Missing: missing}
 	}
 	down := func(id string, missing ...string) wire.NodeStatus { return wire.NodeStatus{ID: id, Missing: missing} }
-	view := newRemovalFixture(t, map[bulkhead.TenantID][]string{"two": {"n1", "n2"}}).cluster.State().View()
+	view := newNodeRemovalFixture(t, map[bulkhead.TenantID][]string{"two": {"n1", "n2"}}).cluster.State().View()
 
 	for _, tc := range []struct {
 		nodes []wire.NodeStatus

@@ -45,11 +45,11 @@ func (n *Node) openReplicaStore() error {
 		}
 	})
 
-	n.leasePage, err = lease.NewPage()
+	n.leaseSharedMemory, err = lease.NewPage()
 	if err != nil {
 		return err
 	}
-	n.onClose(func() { n.leasePage.Close() })
+	n.onClose(func() { n.leaseSharedMemory.Close() })
 	return nil
 }
 
@@ -76,10 +76,10 @@ func (n *Node) fenceWorker(ctx context.Context, tenant bulkhead.TenantID, epoch 
 	return n.tenants.PrepareDir(tenant)
 }
 
-// isReplicated reports whether the tenant's journal goes through the replica store. It does not
+// isJournalReplicated reports whether the tenant's journal goes through the replica store. It does not
 // while the cluster's only member has the only replica: the worker's own fsync is a quorum then, and
 // passing each record to the supervisor would only cost time.
-func isReplicated(view *state.View, id bulkhead.TenantID) bool {
+func isJournalReplicated(view *state.View, id bulkhead.TenantID) bool {
 	t, ok := view.Tenant(id)
 	if !ok || len(t.Voters) == 0 {
 		return false
@@ -96,12 +96,12 @@ type journalReplication struct {
 
 // Replicated implements tenants.Replication.
 func (r *journalReplication) Replicated(tenant bulkhead.TenantID) bool {
-	return isReplicated(r.cluster.State().View(), tenant)
+	return isJournalReplicated(r.cluster.State().View(), tenant)
 }
 
 // Failover implements tenants.Replication.
 func (r *journalReplication) Failover(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) error {
-	t, err := r.tenantInEpoch(tenant, epoch)
+	t, err := r.tenantIfEpochIsCurrent(tenant, epoch)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (r *journalReplication) Failover(ctx context.Context, tenant bulkhead.Tenan
 
 // Replicate implements tenants.Replication.
 func (r *journalReplication) Replicate(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch, workerConn net.Conn) error {
-	t, err := r.tenantInEpoch(tenant, epoch)
+	t, err := r.tenantIfEpochIsCurrent(tenant, epoch)
 	if err != nil {
 		return err
 	}
@@ -150,8 +150,8 @@ func (r *journalReplication) Forget(tenant bulkhead.TenantID, epoch bulkhead.Epo
 	return r.store.DeleteTenant(tenant, epoch)
 }
 
-// tenantInEpoch returns the tenant's state, or an error if epoch is not its current epoch.
-func (r *journalReplication) tenantInEpoch(tenant bulkhead.TenantID, epoch bulkhead.Epoch) (state.Tenant, error) {
+// tenantIfEpochIsCurrent returns the tenant's state, or an error if epoch is not its current epoch.
+func (r *journalReplication) tenantIfEpochIsCurrent(tenant bulkhead.TenantID, epoch bulkhead.Epoch) (state.Tenant, error) {
 	t, ok := r.cluster.State().View().Tenant(tenant)
 	if !ok || t.Epoch != epoch {
 		return t, fmt.Errorf("epoch %d of %s has ended", epoch, tenant)
@@ -208,15 +208,15 @@ func isConflict(err error) bool {
 	return ok && refusal.Kind == bulkhead.Conflict
 }
 
-// tenantsStoredHere returns the tenants that have a replica on this node and whose journal is, or
+// tenantsWithLocalJournal returns the tenants that have a replica on this node and whose journal is, or
 // is not, replicated.
-func (n *Node) tenantsStoredHere(replicated bool) []bulkhead.TenantID {
+func (n *Node) tenantsWithLocalJournal(replicated bool) []bulkhead.TenantID {
 	isLocal := func(r command.Replica) bool { return r.Node == n.cfg.NodeID }
 	view := n.view()
 	var ids []bulkhead.TenantID
 	for _, id := range view.Tenants() {
 		t, _ := view.Tenant(id)
-		if slices.ContainsFunc(slices.Concat(t.Voters, t.Learners), isLocal) && isReplicated(view, id) == replicated {
+		if slices.ContainsFunc(slices.Concat(t.Voters, t.Learners), isLocal) && isJournalReplicated(view, id) == replicated {
 			ids = append(ids, id)
 		}
 	}
@@ -226,7 +226,7 @@ func (n *Node) tenantsStoredHere(replicated bool) []bulkhead.TenantID {
 // scrubReplicas verifies the replicated journals on this node until ctx ends. The replica store
 // repairs damage from other replicas.
 func (n *Node) scrubReplicas(ctx context.Context) {
-	n.replicas.RunScrubber(ctx, journalScrubInterval, func() []bulkhead.TenantID { return n.tenantsStoredHere(true) })
+	n.replicas.RunScrubber(ctx, journalScrubInterval, func() []bulkhead.TenantID { return n.tenantsWithLocalJournal(true) })
 }
 
 // scrubUnreplicatedJournals verifies the journals that have no other replica, until ctx ends. Their
@@ -234,12 +234,12 @@ func (n *Node) scrubReplicas(ctx context.Context) {
 func (n *Node) scrubUnreplicatedJournals(ctx context.Context) {
 	journalDir := member.ReplicaStoreConfig(n.cfg).Dir
 	for ctx.Err() == nil {
-		for _, id := range n.tenantsStoredHere(false) {
+		for _, id := range n.tenantsWithLocalJournal(false) {
 			t, _ := n.view().Tenant(id)
 			if err := replica.ScrubDir(ctx, journalDir(id)); errors.Is(err, replica.ErrDamaged) {
 				n.log.Error("a tenant's journal is damaged: export the readable records, then run bulkhead tenant renew",
 					zap.String("tenant", string(id)), zap.Error(err))
-				n.journalDamage.Store(t.LogID(), err)
+				n.corruptionByJournal.Store(t.LogID(), err)
 			}
 		}
 		select {
@@ -256,7 +256,7 @@ func (n *Node) damagedJournals() map[bulkhead.TenantID]error {
 	view := n.view()
 	for _, id := range view.Tenants() {
 		t, _ := view.Tenant(id)
-		if damage, ok := n.journalDamage.Load(t.LogID()); ok {
+		if damage, ok := n.corruptionByJournal.Load(t.LogID()); ok {
 			damaged[id] = damage.(error)
 		}
 	}

@@ -88,7 +88,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	n.drain()
 	adminServer.Close()
-	n.audit.recordStop()
+	n.audit.recordNodeStop()
 	stopBackground()
 	stopServing()
 	return errors.Join(failure, group.Wait())
@@ -98,12 +98,12 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) startBackgroundTasks(tasks taskGroup) {
 	go n.disk.run(tasks.ctx) // not waited for, because it blocks if the disk hangs
 
-	tasks.start(n.controller.Run, n.runAgent, n.watchForExpulsion, n.recoverMovedTenants)
+	tasks.start(n.controller.Run, n.runAgent, n.stopIfRemovedFromCluster, n.recoverUnbilledUsageOfMovedTenants)
 	tasks.start(n.scrubReplicas, n.scrubUnreplicatedJournals)
 	n.blobs.start(tasks, n.cluster.Watch, n.log)
 	n.audit.start(tasks)
 	tasks.start(n.erasure.driver.Run, n.erasure.agent.Run)
-	tasks.start(n.archive.Run, n.alerts.Run, n.sliceManager.Run, n.keyShares.exchange.Run, n.router.Run)
+	tasks.start(n.usageArchive.Run, n.alerts.Run, n.gpuSliceManager.Run, n.keyShares.exchange.Run, n.router.Run)
 	if n.sso != nil {
 		tasks.start(n.sso.Run)
 	}
@@ -117,7 +117,7 @@ func (n *Node) waitForSoleMemberLease(ctx context.Context) {
 		return
 	}
 	select {
-	case <-n.firstLease:
+	case <-n.firstLeaseAcquired:
 	case <-ctx.Done():
 	case err := <-n.fatalErrors:
 		n.fail(err) // requeue the fatal error, so that waitForShutdown receives it

@@ -87,7 +87,7 @@ func changesSinceSnapshot(current, saved *state.View) []string {
 		view.RangeKeys(func(key *command.Key) bool {
 			savedKey, _ := saved.Key(key.ID)
 			currentKey, _ := current.Key(key.ID)
-			if keyChanged(&savedKey, &currentKey) {
+			if apiKeyChanged(&savedKey, &currentKey) {
 				names = append(names, "key "+string(key.ID))
 			}
 			return true
@@ -97,8 +97,8 @@ func changesSinceSnapshot(current, saved *state.View) []string {
 	return slices.Compact(names)
 }
 
-// keyChanged reports whether two versions of an API key differ in validity or owner.
-func keyChanged(a, b *command.Key) bool {
+// apiKeyChanged reports whether two versions of an API key differ in validity or owner.
+func apiKeyChanged(a, b *command.Key) bool {
 	sameLifetime := a.CreatedAt == b.CreatedAt && a.RevokedAt == b.RevokedAt && a.ExpiresAt == b.ExpiresAt
 	return !sameLifetime || a.Suspended != b.Suspended || a.Owner != b.Owner
 }
@@ -135,8 +135,8 @@ func (a snapshotAdmin) restoreOnLeader(ctx context.Context, r io.Reader) error {
 	return err
 }
 
-// handleRestore handles callRestoreSnapshot: on the leader, it restores a snapshot that another node has sent.
-func (n *Node) handleRestore(ctx context.Context, peer string, snapshot io.Reader) (any, error) {
+// handleSnapshotRestore handles callRestoreSnapshot: on the leader, it restores a snapshot that another node has sent.
+func (n *Node) handleSnapshotRestore(ctx context.Context, peer string, snapshot io.Reader) (any, error) {
 	n.log.Warn("restoring a snapshot", zap.String("from", peer))
 	err := n.cluster.RestoreSnapshot(ctx, snapshot)
 	if err == nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// maxFlushTimeout is the longest time that a usage report waits for workers to send their pending usage
-// records; see Node.flushTimeout.
-const maxFlushTimeout = 5 * time.Second
+// maxUsageFlushTimeout is the longest time that a usage report waits for workers to send their pending usage
+// records; see Node.usageFlushTimeout.
+const maxUsageFlushTimeout = 5 * time.Second
 
 // flushingLedger implements admin.Usage. It flushes the workers' receipts before each query, so
 // that a report includes the requests that completed before it.
@@ -38,21 +38,21 @@ func queriedTenants(query ledger.Query) []bulkhead.TenantID {
 	return query.AllowedTenants
 }
 
-// flushTimeout returns how long a usage report waits for workers to send their pending usage records. The report
+// usageFlushTimeout returns how long a usage report waits for workers to send their pending usage records. The report
 // then waits as long again for the ledger to commit them.
-func (n *Node) flushTimeout() time.Duration {
-	return min(n.cfg.Worker.ReceiptInterval/2, maxFlushTimeout)
+func (n *Node) usageFlushTimeout() time.Duration {
+	return min(n.cfg.Worker.ReceiptInterval/2, maxUsageFlushTimeout)
 }
 
 // flushUsage flushes the workers of the given tenants (nil means all) on every node, and waits until
 // this node's ledger has their receipts. It does not wait for a worker or node that is late.
 func (n *Node) flushUsage(ids []bulkhead.TenantID) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*n.flushTimeout())
+	ctx, cancel := context.WithTimeout(context.Background(), 2*n.usageFlushTimeout())
 	defer cancel()
 
 	var remote sync.WaitGroup
 	defer remote.Wait()
-	for _, node := range n.otherNodesRunning(ids) {
+	for _, node := range n.otherNodesRunningTenants(ids) {
 		remote.Go(func() {
 			var lastSeqs map[bulkhead.TenantID]uint64
 			if err := n.transport.Call(ctx, node, callFlushUsage, ids, &lastSeqs); err == nil {
@@ -60,11 +60,11 @@ func (n *Node) flushUsage(ids []bulkhead.TenantID) {
 			}
 		})
 	}
-	n.waitForUsageInLedger(ctx, n.flushLocalWorkers(ids))
+	n.waitForUsageInLedger(ctx, n.flushUsageOfLocalWorkers(ids))
 }
 
-// otherNodesRunning returns the other nodes to which any of the tenants (nil means all) is assigned.
-func (n *Node) otherNodesRunning(ids []bulkhead.TenantID) []string {
+// otherNodesRunningTenants returns the other nodes to which any of the tenants (nil means all) is assigned.
+func (n *Node) otherNodesRunningTenants(ids []bulkhead.TenantID) []string {
 	if ids == nil {
 		ids = n.view().Tenants()
 	}
@@ -77,18 +77,18 @@ func (n *Node) otherNodesRunning(ids []bulkhead.TenantID) []string {
 	return nodes
 }
 
-// flushLocalWorkers flushes the tenants' workers on this node and returns the sequence number of
+// flushUsageOfLocalWorkers flushes the tenants' workers on this node and returns the sequence number of
 // each worker's last receipt.
-func (n *Node) flushLocalWorkers(ids []bulkhead.TenantID) map[bulkhead.TenantID]uint64 {
-	ctx, cancel := context.WithTimeout(context.Background(), n.flushTimeout())
+func (n *Node) flushUsageOfLocalWorkers(ids []bulkhead.TenantID) map[bulkhead.TenantID]uint64 {
+	ctx, cancel := context.WithTimeout(context.Background(), n.usageFlushTimeout())
 	defer cancel()
 	return n.tenants.Flush(ctx, ids)
 }
 
-// handleFlush handles callFlushUsage: it makes the tenants' workers on this node send their pending usage records,
+// handleUsageFlush handles callFlushUsage: it makes the tenants' workers on this node send their pending usage records,
 // and returns the sequence number of each worker's last record.
-func (n *Node) handleFlush(_ context.Context, ids []bulkhead.TenantID) (map[bulkhead.TenantID]uint64, error) {
-	return n.flushLocalWorkers(ids), nil
+func (n *Node) handleUsageFlush(_ context.Context, ids []bulkhead.TenantID) (map[bulkhead.TenantID]uint64, error) {
+	return n.flushUsageOfLocalWorkers(ids), nil
 }
 
 // waitForUsageInLedger waits until the ledger includes each tenant's journal up to its sequence number in

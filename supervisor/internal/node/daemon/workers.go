@@ -52,8 +52,8 @@ func (n *Node) openSpawner() error {
 // SandboxLayers returns the sandbox layers and whether each is active on this host.
 func (n *Node) SandboxLayers() []control.Layer { return n.spawner.Layers() }
 
-// openTenants creates the ledger and the manager of the tenants' workers.
-func (n *Node) openTenants() error {
+// openLedgerAndTenantManager creates the ledger and the manager of the tenants' workers.
+func (n *Node) openLedgerAndTenantManager() error {
 	n.ledger = ledger.NewLedger(n.cluster)
 	n.ledger.OnCommit = n.telemetry.RecordUsage
 
@@ -75,7 +75,7 @@ func (n *Node) openTenants() error {
 		Egress:       egressConfig(&n.cfg.Egress),
 		Report:       n.telemetry.Report,
 		Replication:  &journalReplication{store: n.replicas, cluster: n.cluster},
-		Page:         n.leasePage,
+		Page:         n.leaseSharedMemory,
 		MaxWaiting:   n.cfg.Gateway.InFlight, // the gateway admits no more than that
 		IdleTimeout:  n.cfg.Worker.IdleTimeout,
 		DrainTimeout: n.cfg.Gateway.DrainTimeout,
@@ -131,7 +131,7 @@ func (n *Node) workerSpawner() *tenants.SandboxSpawner {
 			Weight:      uint64(worker.CPUWeight),
 			CPUPercent:  int64(worker.CPUQuota),
 		},
-		OnDigestMismatch: n.audit.recordDigestMismatch,
+		OnDigestMismatch: n.audit.recordPluginDigestMismatch,
 		PluginPath:       func(_, digest string) string { return filepath.Join(n.cfg.DataDir, pluginBlobClass, digest) },
 	}
 }

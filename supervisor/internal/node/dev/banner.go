@@ -37,7 +37,7 @@ func printConsoleLink(out io.Writer, link string) {
 
 // printGettingStarted prints which sandbox layers are active, and the commands for a first request.
 func printGettingStarted(out io.Writer, layers []control.Layer, dataDir string) {
-	active, inactive := summarizeLayers(layers)
+	active, inactive := summarizeSandboxLayers(layers)
 	if len(active) > 0 {
 		fmt.Fprintf(out, "  tenants are isolated by %s\n", strings.Join(active, ", "))
 	}
@@ -47,9 +47,9 @@ func printGettingStarted(out io.Writer, layers []control.Layer, dataDir string) 
 	fmt.Fprintf(out, gettingStartedFormat, shellQuote(filepath.Join(dataDir, "dev.env")), shellQuote(os.Args[0]))
 }
 
-// summarizeLayers returns the names of the active layers, and those of the inactive layers with the
+// summarizeSandboxLayers returns the names of the active layers, and those of the inactive layers with the
 // reason. Namespaces are listed as one layer, because a host allows all of them or none.
-func summarizeLayers(layers []control.Layer) (active, inactive []string) {
+func summarizeSandboxLayers(layers []control.Layer) (active, inactive []string) {
 	for _, layer := range layers {
 		name := layer.Name
 		if control.IsNamespace(name) {

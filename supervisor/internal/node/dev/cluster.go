@@ -88,7 +88,7 @@ func newLocalCluster(opts Options) (*localCluster, error) {
 		c.nodes = append(c.nodes, &localNode{id: id, dir: filepath.Join(c.dataDir, id)})
 	}
 
-	if err := c.checkDataFormats(); err != nil {
+	if err := c.checkDataDirFormats(); err != nil {
 		return nil, err
 	}
 	if err := c.loadSharedSecrets(); err != nil {
@@ -106,9 +106,9 @@ func newLocalCluster(opts Options) (*localCluster, error) {
 	return c, nil
 }
 
-// checkDataFormats returns an error if a node's data directory has the format of an incompatible Bulkhead version.
+// checkDataDirFormats returns an error if a node's data directory has the format of an incompatible Bulkhead version.
 // It runs before anything is written.
-func (c *localCluster) checkDataFormats() error {
+func (c *localCluster) checkDataDirFormats() error {
 	if err := daemon.CheckDataDir(c.dataDir); err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (c *localCluster) formCluster(ctx context.Context, start func(*localNode)) 
 		}
 		start(node)
 	}
-	return retry(ctx, "every node to vote", c.checkAllVoting)
+	return retry(ctx, "every node to vote", c.checkAllNodesAreVoters)
 }
 
 // join adds a stopped node to the cluster.
@@ -184,8 +184,8 @@ func (c *localCluster) join(ctx context.Context, node *localNode) error {
 	return node.writeMemberMarkerFile()
 }
 
-// checkAllVoting returns an error unless there is a leader and every node is a live voter.
-func (c *localCluster) checkAllVoting(ctx context.Context) error {
+// checkAllNodesAreVoters returns an error unless there is a leader and every node is a live voter.
+func (c *localCluster) checkAllNodesAreVoters(ctx context.Context) error {
 	var status wire.ClusterStatus
 	if err := c.runCLIJSON(ctx, &status, "cluster", "status"); err != nil {
 		return err

@@ -30,8 +30,8 @@ const (
 	randomPortAttempts = 20
 )
 
-// configTemplate is the format of a node's configuration file.
-const configTemplate = `# Written by bulkhead dev; every start overwrites it.
+// nodeConfigTemplate is the format of a node's configuration file.
+const nodeConfigTemplate = `# Written by bulkhead dev; every start overwrites it.
 node_id: %s
 data_dir: %q
 listen: %q
@@ -141,7 +141,7 @@ func (c *localCluster) writeConfig(node *localNode) error {
 	if err := os.MkdirAll(node.dir, 0o700); err != nil {
 		return fmt.Errorf("create directory: %w", err)
 	}
-	text := fmt.Sprintf(configTemplate,
+	text := fmt.Sprintf(nodeConfigTemplate,
 		node.id, node.dir, node.dataAddr, c.allowPlainHTTP, node.adminAddr, c.tokenFile(), node.clusterAddr, c.keyFile(),
 		configs.BestEffort)
 	if err := durable.Replace(node.configFile(), []byte(text)); err != nil {

@@ -22,12 +22,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 )
 
-// fakeStateEnv names an environment variable. If it is set, the test binary acts as a fake bulkhead
+// fakeProgramStateDirEnvVar names an environment variable. If it is set, the test binary acts as a fake bulkhead
 // program that keeps its state in the directory that the variable names.
-const fakeStateEnv = "BULKHEAD_TEST_FAKE_STATE"
+const fakeProgramStateDirEnvVar = "BULKHEAD_TEST_FAKE_STATE"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(fakeStateEnv); dir != "" {
+	if dir := os.Getenv(fakeProgramStateDirEnvVar); dir != "" {
 		os.Exit(fakeProgramStateDir(dir).runCommand(os.Args[1:]))
 	}
 	os.Exit(m.Run())
@@ -166,9 +166,9 @@ func startThreeNodes(t *testing.T, dataDir string) (banner string, stop func()) 
 	}
 }
 
-func TestClusterWritesEnvFileAndStopsItsNodes(t *testing.T) {
+func TestDevClusterWritesEnvFileAndStopsItsNodesOnExit(t *testing.T) {
 	dataDir := t.TempDir()
-	t.Setenv(fakeStateEnv, t.TempDir())
+	t.Setenv(fakeProgramStateDirEnvVar, t.TempDir())
 	banner, stop := startThreeNodes(t, dataDir)
 	if !strings.Contains(banner, "unavailable on this host: cgroup (not here)") {
 		t.Errorf("the banner does not name the missing layer:\n%s", banner)
@@ -201,9 +201,9 @@ func TestClusterWritesEnvFileAndStopsItsNodes(t *testing.T) {
 	}
 }
 
-func TestSecondStartOfClusterKeepsKeysAndAddresses(t *testing.T) {
+func TestRestartedDevClusterKeepsAPIKeysAndAddresses(t *testing.T) {
 	dataDir, stateDir := t.TempDir(), t.TempDir()
-	t.Setenv(fakeStateEnv, stateDir)
+	t.Setenv(fakeProgramStateDirEnvVar, stateDir)
 	startAndStop := func() (secrets, config string) {
 		_, stop := startThreeNodes(t, dataDir)
 		stop()
@@ -229,7 +229,7 @@ func TestSecondStartOfClusterKeepsKeysAndAddresses(t *testing.T) {
 
 func TestKilledNodeIsRestarted(t *testing.T) {
 	dataDir := t.TempDir()
-	t.Setenv(fakeStateEnv, t.TempDir())
+	t.Setenv(fakeProgramStateDirEnvVar, t.TempDir())
 	out := new(syncBuffer)
 	c, err := newLocalCluster(testOptions(dataDir, 1, out))
 	if err != nil {
@@ -271,7 +271,7 @@ func listTree(t *testing.T, dir string) (listing []string) {
 	return listing
 }
 
-func TestDataOfEarlierBuildIsRefusedAndUntouched(t *testing.T) {
+func TestDataDirectoryInOldFormatIsRefusedAndLeftUnchanged(t *testing.T) {
 	for _, tc := range []struct {
 		nodes   int
 		oldFile string

@@ -31,7 +31,7 @@ type demoClient struct {
 	meanPause    time.Duration // average pause between two requests
 	outputTokens int           // number of tokens to request in each response
 
-	servedRequests, limitedRequests, failedRequests atomic.Int64
+	servedRequests, rateLimitedRequests, failedRequests atomic.Int64
 }
 
 // playDemo sends requests for three tenants, lets a budget run out and kills a worker. It prints
@@ -52,7 +52,7 @@ func playDemo(ctx context.Context, out io.Writer, workers *tenants.Manager, base
 	}
 	fmt.Fprintf(out, "demo: acme, globex and initech send requests for %.0f minutes; initech has a small budget\n", demoDuration.Minutes())
 
-	if !waitForCount(ctx, &initech.limitedRequests, 1) || !waitForCount(ctx, &globex.servedRequests, 1) ||
+	if !waitForCount(ctx, &initech.rateLimitedRequests, 1) || !waitForCount(ctx, &globex.servedRequests, 1) ||
 		!waitForCount(ctx, &acme.servedRequests, 1) {
 		return
 	}
@@ -103,7 +103,7 @@ func (c *demoClient) run(ctx context.Context) {
 		case http.StatusOK:
 			c.servedRequests.Add(1)
 		case http.StatusTooManyRequests:
-			c.limitedRequests.Add(1)
+			c.rateLimitedRequests.Add(1)
 		default:
 			c.failedRequests.Add(1)
 		}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// readUnit returns the settings of a file in configs/systemd, applied on top of base.
-func readUnit(t *testing.T, name string, base map[string]string) map[string]string {
+// readSystemdUnit returns the settings of a file in configs/systemd, applied on top of base.
+func readSystemdUnit(t *testing.T, name string, base map[string]string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile("../../../../configs/systemd/" + name)
 	if err != nil {
@@ -24,8 +24,8 @@ func readUnit(t *testing.T, name string, base map[string]string) map[string]stri
 	return settings
 }
 
-// formatProperties formats settings as systemctl show prints them.
-func formatProperties(settings map[string]string) string {
+// formatSystemdProperties formats settings as systemctl show prints them.
+func formatSystemdProperties(settings map[string]string) string {
 	var b strings.Builder
 	for setting, value := range settings {
 		b.WriteString(setting + "=" + value + "\n")
@@ -35,30 +35,30 @@ func formatProperties(settings map[string]string) string {
 
 // The service has no capabilities, so a separate unit has to prepare the GPUs before it starts.
 func TestSystemdGPUDropInRunsGPUSetupUnitBeforeTheService(t *testing.T) {
-	service := readUnit(t, "bulkhead.service", nil)
+	service := readSystemdUnit(t, "bulkhead.service", nil)
 	if service["NoNewPrivileges"] != "yes" || service["CapabilityBoundingSet"] != "" {
 		t.Error("the service can gain capabilities")
 	}
 
 	const prepareUnit = "bulkhead-gpu-prepare.service"
-	withDropIn := readUnit(t, "gpu.conf", service)
+	withDropIn := readSystemdUnit(t, "gpu.conf", service)
 	if withDropIn["Wants"] != prepareUnit || withDropIn["After"] != prepareUnit {
 		t.Errorf("Wants=%q, After=%q; want %s in both", withDropIn["Wants"], withDropIn["After"], prepareUnit)
 	}
-	if command := readUnit(t, prepareUnit, nil)["ExecStart"]; !strings.Contains(command, "bulkhead gpu prepare --config") {
+	if command := readSystemdUnit(t, prepareUnit, nil)["ExecStart"]; !strings.Contains(command, "bulkhead gpu prepare --config") {
 		t.Errorf("%s runs %q", prepareUnit, command)
 	}
 }
 
 func TestSystemdUnitPassesGPUChecksOnlyWithTheGPUDropInFile(t *testing.T) {
-	service := readUnit(t, "bulkhead.service", nil)
-	for _, check := range checkSystemdUnit(formatProperties(service)) {
+	service := readSystemdUnit(t, "bulkhead.service", nil)
+	for _, check := range checkSystemdUnit(formatSystemdProperties(service)) {
 		if check.On || !strings.Contains(check.Detail, "gpu.conf") {
 			t.Errorf("without the drop-in: %+v", check)
 		}
 	}
 
-	checks := checkSystemdUnit(formatProperties(readUnit(t, "gpu.conf", service)))
+	checks := checkSystemdUnit(formatSystemdProperties(readSystemdUnit(t, "gpu.conf", service)))
 	if len(checks) != 4 {
 		t.Errorf("got %d checks, want 4", len(checks))
 	}
@@ -70,7 +70,7 @@ func TestSystemdUnitPassesGPUChecksOnlyWithTheGPUDropInFile(t *testing.T) {
 }
 
 func TestEachSystemdSettingThatBlocksGPUsFailsExactlyOneCheck(t *testing.T) {
-	withDropIn := readUnit(t, "gpu.conf", readUnit(t, "bulkhead.service", nil))
+	withDropIn := readSystemdUnit(t, "gpu.conf", readSystemdUnit(t, "bulkhead.service", nil))
 	for _, tc := range []struct{ layer, setting, value string }{
 		{"gpu nodes", "PrivateDevices", "yes"},
 		{"gpu access", "DeviceAllow", ""},
@@ -79,7 +79,7 @@ func TestEachSystemdSettingThatBlocksGPUsFailsExactlyOneCheck(t *testing.T) {
 	} {
 		settings := maps.Clone(withDropIn)
 		settings[tc.setting] = tc.value
-		for _, check := range checkSystemdUnit(formatProperties(settings)) {
+		for _, check := range checkSystemdUnit(formatSystemdProperties(settings)) {
 			if wantOn := check.Layer != tc.layer; check.On != wantOn {
 				t.Errorf("with %s=%s: %+v", tc.setting, tc.value, check)
 			}

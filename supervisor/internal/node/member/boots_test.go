@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestNextBootReturnsUniqueIDAndRecentEarlierIDs(t *testing.T) {
+func TestEachNodeStartGetsUniqueBootIDAndListOfRecentBootIDs(t *testing.T) {
 	i := &Identity{dir: t.TempDir()}
 	var all []string
 	if testing.Short() { // skip most of the fsyncs by starting with a nearly full history of boot IDs

@@ -96,7 +96,7 @@ type foundingNode struct {
 
 const adminToken = "bha_token"
 
-func startFounder(t testing.TB) *foundingNode {
+func startFoundingNode(t testing.TB) *foundingNode {
 	t.Helper()
 	s := newStoppedNode(t, "n1")
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,8 +12,8 @@ import (
 
 // The file DATA/format identifies the layout and the file formats of a data directory.
 const (
-	formatFile    = "format"
-	currentFormat = "bulkhead data directory, format 1\n"
+	dataDirFormatFile    = "format"
+	currentDataDirFormat = "bulkhead data directory, format 1\n"
 )
 
 // dataSubdirs are the subdirectories in which every build has stored data. A data directory that
@@ -26,36 +26,36 @@ var ErrIncompatibleFormat = errors.New("incompatible data directory")
 // CheckFormat returns an error that wraps ErrIncompatibleFormat if dataDir holds data in another
 // format than this build's. A missing or unused directory is compatible. CheckFormat writes nothing.
 func CheckFormat(dataDir string) error {
-	_, err := readFormat(dataDir)
+	_, err := hasCurrentFormatFile(dataDir)
 	return err
 }
 
 // PrepareDataDir checks the format of dataDir like CheckFormat. If the directory is missing or
 // unused, PrepareDataDir creates it with a format file. Call it before any other write to dataDir.
 func PrepareDataDir(dataDir string) error {
-	marked, err := readFormat(dataDir)
+	marked, err := hasCurrentFormatFile(dataDir)
 	if err != nil || marked {
 		return err
 	}
 	if err := os.MkdirAll(dataDir, 0o700); err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
 	}
-	if err := durable.Replace(filepath.Join(dataDir, formatFile), []byte(currentFormat)); err != nil {
+	if err := durable.Replace(filepath.Join(dataDir, dataDirFormatFile), []byte(currentDataDirFormat)); err != nil {
 		return fmt.Errorf("initialize the data directory: %w", err)
 	}
 	return nil
 }
 
-// readFormat reports whether dataDir has this build's format file. It returns an error if the
+// hasCurrentFormatFile reports whether dataDir has this build's format file. It returns an error if the
 // directory holds data in another format.
-func readFormat(dataDir string) (marked bool, err error) {
-	format, err := os.ReadFile(filepath.Join(dataDir, formatFile))
+func hasCurrentFormatFile(dataDir string) (marked bool, err error) {
+	format, err := os.ReadFile(filepath.Join(dataDir, dataDirFormatFile))
 	switch {
-	case err == nil && string(format) == currentFormat:
+	case err == nil && string(format) == currentDataDirFormat:
 		return true, nil
 	case err == nil:
 		return false, fmt.Errorf("%w: %s has the format %.60q, but this build supports %q; nothing was changed. "+
-			"Run the build that wrote it", ErrIncompatibleFormat, dataDir, format, currentFormat)
+			"Run the build that wrote it", ErrIncompatibleFormat, dataDir, format, currentDataDirFormat)
 	case !errors.Is(err, fs.ErrNotExist):
 		return false, fmt.Errorf("read the format of the data directory: %w", err)
 	}

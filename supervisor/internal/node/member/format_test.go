@@ -14,13 +14,13 @@ func TestUnusedDataDirGetsFormatVersionFileAndIsThenAccepted(t *testing.T) {
 	requireNoError(t, os.Mkdir(RaftDir(dataDir), 0o700))
 	requireNoError(t, CheckFormat(dataDir))
 
-	requireNoError(t, os.WriteFile(filepath.Join(dataDir, formatFile), []byte("bulkhead data directory, format 2\n"), 0o600))
+	requireNoError(t, os.WriteFile(filepath.Join(dataDir, dataDirFormatFile), []byte("bulkhead data directory, format 2\n"), 0o600))
 	if err := PrepareDataDir(dataDir); !errors.Is(err, ErrIncompatibleFormat) {
 		t.Errorf("with another format: got %v, want ErrIncompatibleFormat", err)
 	}
 }
 
-func TestOfflineCommandsRefuseDataOfEarlierBuild(t *testing.T) {
+func TestClusterSetupCommandsRefuseDataDirectoryInOldFormat(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	requireNoError(t, os.MkdirAll(RaftDir(s.Config.DataDir), 0o700))
 

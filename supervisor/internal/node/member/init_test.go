@@ -101,7 +101,7 @@ func TestInitRepeatedAfterCrashDoesNotCreateASecondCluster(t *testing.T) {
 }
 
 // Corrupt membership files must cause an error. A node that treated them as missing would create a second cluster.
-func TestDamagedMembershipIsNotTreatedAsMissing(t *testing.T) {
+func TestCorruptClusterMembershipFilesAreAnErrorAndNotTreatedAsMissing(t *testing.T) {
 	s := newStoppedNode(t, "n1")
 	s.mustInit(t)
 	for _, name := range []string{membershipFile, rootCertsFile, nodeKeyAndCertFile} {
@@ -155,7 +155,7 @@ func TestRenewInstallsValidCertificateAndRejectsInvalidOnes(t *testing.T) {
 	i, err := Open(s.Config.DataDir)
 	requireNoError(t, err)
 	was := i.Certificate().Leaf.SerialNumber
-	root := openAuthority(t, s)
+	root := openCertificateAuthority(t, s)
 	key, err := ca.NewKey()
 	requireNoError(t, err)
 	csr, err := ca.NewCSR(key)
@@ -186,7 +186,7 @@ func TestRenewInstallsValidCertificateAndRejectsInvalidOnes(t *testing.T) {
 	checkPrivateFiles(t, s)
 }
 
-func openAuthority(t testing.TB, s Setup) (root *ca.CA) {
+func openCertificateAuthority(t testing.TB, s Setup) (root *ca.CA) {
 	t.Helper()
 	key, err := s.loadClusterKey(false)
 	requireNoError(t, err)

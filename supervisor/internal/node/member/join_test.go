@@ -31,7 +31,7 @@ func unusedAddr(t testing.TB) string {
 }
 
 func TestJoinStoresCredentialsAndConsumesToken(t *testing.T) {
-	f := startFounder(t)
+	f := startFoundingNode(t)
 	s := newStoppedNode(t, "n2")
 	token := f.newJoinToken(f.addr)
 	requireNoError(t, s.join(t, token))
@@ -80,8 +80,8 @@ func checkNotJoined(t testing.TB, s Setup) {
 }
 
 func TestJoinTriesAddressesUntilOneAccepts(t *testing.T) {
-	f := startFounder(t)
-	other := startFounder(t)
+	f := startFoundingNode(t)
+	other := startFoundingNode(t)
 	requireNoError(t, newStoppedNode(t, "n2").join(t, f.newJoinToken(unusedAddr(t), other.addr, f.addr)))
 	requireNoError(t, newStoppedNode(t, "n3").join(t, f.newJoinToken(unusedAddr(t)), unusedAddr(t), f.addr))
 	if len(other.raft.State().View().Nodes()) != 1 || len(f.raft.State().View().Nodes()) != 3 {
@@ -98,7 +98,7 @@ func TestJoinTriesAddressesUntilOneAccepts(t *testing.T) {
 }
 
 func TestJoinTokenWorksOnlyForTheClusterThatIssuedIt(t *testing.T) {
-	f, other := startFounder(t), startFounder(t)
+	f, other := startFoundingNode(t), startFoundingNode(t)
 	s := newStoppedNode(t, "n2")
 	token := f.newJoinToken(other.addr)
 	err := s.join(t, token)
@@ -126,7 +126,7 @@ func TestJoinTokenWorksOnlyForTheClusterThatIssuedIt(t *testing.T) {
 
 // A key file that cannot be used must not consume the token.
 func TestJoinAcceptsOnlyMatchingExistingClusterKey(t *testing.T) {
-	f := startFounder(t)
+	f := startFoundingNode(t)
 	key, err := os.ReadFile(f.Config.Cluster.KeyFile)
 	requireNoError(t, err)
 	same := newStoppedNode(t, "n2")
@@ -164,7 +164,7 @@ func TestJoinAcceptsOnlyMatchingExistingClusterKey(t *testing.T) {
 }
 
 func TestJoinRejectsNodeWithExistingDataWithoutConsumingToken(t *testing.T) {
-	f := startFounder(t)
+	f := startFoundingNode(t)
 	token := f.newJoinToken(f.addr)
 	own := newStoppedNode(t, "n2")
 	requireNoError(t, PrepareDataDir(own.Config.DataDir))
@@ -187,8 +187,8 @@ func TestJoinRejectsNodeWithExistingDataWithoutConsumingToken(t *testing.T) {
 
 // The cluster never admits the same disk twice. After the node has been removed, it can join again
 // under the same ID with an empty data directory.
-func TestInterruptedJoinRequiresRemovalAndEmptyDataDir(t *testing.T) {
-	f := startFounder(t)
+func TestNodeWhoseJoinWasInterruptedMustBeRemovedAndWipedBeforeRejoining(t *testing.T) {
+	f := startFoundingNode(t)
 	s := newStoppedNode(t, "n2")
 	requireNoError(t, s.join(t, f.newJoinToken(f.addr)))
 	requireNoError(t, os.Remove(s.memberFile(membershipFile)))

@@ -99,9 +99,9 @@ func (t *Telemetry) End(
 	if !keep && trace.Trace != "" {
 		switch {
 		case serverError || retried:
-			keep = t.reserveTrace(tenant, tracedBecauseFailed)
+			keep = t.tryConsumeTraceQuota(tenant, tracedBecauseFailed)
 		case status >= http.StatusBadRequest:
-			keep = t.reserveTrace(tenant, tracedBecauseRejected)
+			keep = t.tryConsumeTraceQuota(tenant, tracedBecauseRejected)
 		}
 	}
 	var exemplar prometheus.Labels

@@ -13,8 +13,8 @@ import (
 const (
 	// overflowLabel replaces the label values that exceed a cardinality limit.
 	overflowLabel = "(other)"
-	// maxNameBytes limits the length of label values, span names and attribute names.
-	maxNameBytes = 512
+	// maxLabelOrSpanNameBytes limits the length of label values, span names and attribute names.
+	maxLabelOrSpanNameBytes = 512
 	// maxWorkerLabelValues bounds the cardinality of the metric labels that workers supply: the number of
 	// currencies and of combinations of operation, provider, model and error type.
 	maxWorkerLabelValues = 512
@@ -27,9 +27,9 @@ const (
 type labelLimiter struct {
 	maxValues int
 
-	mu            sync.Mutex
-	admitted      map[string]bool
-	countByTenant map[bulkhead.TenantID]int // number of admitted values that each tenant has added
+	mu                 sync.Mutex
+	admittedValues     map[string]bool
+	valueCountByTenant map[bulkhead.TenantID]int // number of admitted values that each tenant has added
 }
 
 // valueFor returns value if it is already admitted or can be admitted for the tenant, and
@@ -37,20 +37,20 @@ type labelLimiter struct {
 func (l *labelLimiter) valueFor(tenant bulkhead.TenantID, value string) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if value == "" || value == overflowLabel || l.admitted[value] {
+	if value == "" || value == overflowLabel || l.admittedValues[value] {
 		return value
 	}
-	full := len(l.admitted) >= l.maxValues || l.countByTenant[tenant] >= maxLabelsPerTenant
-	if full || value != truncateUTF8(value, maxNameBytes) {
+	full := len(l.admittedValues) >= l.maxValues || l.valueCountByTenant[tenant] >= maxLabelsPerTenant
+	if full || value != truncateUTF8(value, maxLabelOrSpanNameBytes) {
 		return overflowLabel
 	}
 
-	if l.admitted == nil {
-		l.admitted = map[string]bool{}
-		l.countByTenant = map[bulkhead.TenantID]int{}
+	if l.admittedValues == nil {
+		l.admittedValues = map[string]bool{}
+		l.valueCountByTenant = map[bulkhead.TenantID]int{}
 	}
-	l.admitted[value] = true
-	l.countByTenant[tenant]++
+	l.admittedValues[value] = true
+	l.valueCountByTenant[tenant]++
 	return value
 }
 
@@ -69,10 +69,10 @@ func (t *Telemetry) Gather() ([]*dto.MetricFamily, error) {
 func (t *Telemetry) mergeOverflowSeries(family *dto.MetricFamily) {
 	merged := map[string]*dto.Metric{}
 	family.Metric = slices.DeleteFunc(family.Metric, func(metric *dto.Metric) bool {
-		if !slices.ContainsFunc(metric.Label, t.isOverflowTenant) {
+		if !slices.ContainsFunc(metric.Label, t.isTenantOverCardinalityLimit) {
 			return false
 		}
-		key := anonymizeLabels(metric)
+		key := replaceTenantLabelsWithOverflow(metric)
 		target := merged[key]
 		switch {
 		case target == nil:
@@ -89,15 +89,15 @@ func (t *Telemetry) mergeOverflowSeries(family *dto.MetricFamily) {
 	})
 }
 
-// isOverflowTenant reports whether label names a tenant that exceeds the cardinality limit.
-func (t *Telemetry) isOverflowTenant(label *dto.LabelPair) bool {
+// isTenantOverCardinalityLimit reports whether label names a tenant that exceeds the cardinality limit.
+func (t *Telemetry) isTenantOverCardinalityLimit(label *dto.LabelPair) bool {
 	return label.GetName() == "tenant" &&
 		t.tenantLabelLimiter.valueFor(bulkhead.TenantID(label.GetValue()), label.GetValue()) == overflowLabel
 }
 
-// anonymizeLabels replaces the tenant-specific label values of metric with overflowLabel. It returns
+// replaceTenantLabelsWithOverflow replaces the tenant-specific label values of metric with overflowLabel. It returns
 // a key that identifies the resulting series within its family.
-func anonymizeLabels(metric *dto.Metric) string {
+func replaceTenantLabelsWithOverflow(metric *dto.Metric) string {
 	metric.Label = slices.Clone(metric.Label) // the original slice belongs to the collector
 	var key strings.Builder
 	for i, label := range metric.Label {

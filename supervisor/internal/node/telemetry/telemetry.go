@@ -54,7 +54,7 @@ type Telemetry struct {
 	workerLabelLimiter labelLimiter // limits the label values that workers supply, such as model names
 
 	mu          sync.Mutex
-	queues      map[bulkhead.TenantID]*traceQueue // traces collected since the last export
+	traceQueues map[bulkhead.TenantID]*traceQueue // traces collected since the last export
 	queuedBytes int                               // total size of all queues
 }
 
@@ -69,7 +69,7 @@ func Open(cfg Config) (*Telemetry, error) {
 		startedAt:          time.Now(),
 		tenantLabelLimiter: labelLimiter{maxValues: cfg.Tenants},
 		workerLabelLimiter: labelLimiter{maxValues: maxWorkerLabelValues},
-		queues:             map[bulkhead.TenantID]*traceQueue{},
+		traceQueues:        map[bulkhead.TenantID]*traceQueue{},
 	}
 
 	// Create the series that unauthenticated clients can affect, so that they exist from the start.

@@ -94,12 +94,12 @@ func TestOneRequestInAHundredIsSampledByDefault(t *testing.T) {
 	}
 }
 
-func TestNoTracesAreQueuedWithoutAnEndpoint(t *testing.T) {
+func TestNoTracesAreQueuedIfNoCollectorEndpointIsConfigured(t *testing.T) {
 	tel := openTelemetry(t)
 	tel.simulateRequest("a", sampledTraceparent, 500)
 	tel.Report("a", encodeWorkerReport(nil, control.Span{ID: 1}))
-	if c, _ := tel.Begin("a", sampledTraceparent); c.Trace != "" || len(tel.queues) > 0 {
-		t.Errorf("%v, %v", c, tel.queues)
+	if c, _ := tel.Begin("a", sampledTraceparent); c.Trace != "" || len(tel.traceQueues) > 0 {
+		t.Errorf("%v, %v", c, tel.traceQueues)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestTraceFloodDoesNotCrowdOutTracesOfOtherTenantsOrFailedRequests(t *testin
 		tel.simulateRequest("loud", sampledTraceparent, 429)
 	}
 	tel.simulateRequest("loud", "", 502)
-	if n := tel.queues["loud"].traceCount; n != 2*maxTracesPerSamplingReason+1 {
+	if n := tel.traceQueues["loud"].traceCount; n != 2*maxTracesPerSamplingReason+1 {
 		t.Errorf("%d traces are queued", n)
 	}
 	large := control.Trace{ID: traceID, Spans: []control.Span{{ID: 1, Attributes: map[string]any{"x": strings.Repeat("x", control.MaxAttribute)}}}}
@@ -118,11 +118,11 @@ func TestTraceFloodDoesNotCrowdOutTracesOfOtherTenantsOrFailedRequests(t *testin
 		tel.enqueue(bulkhead.TenantID(fmt.Sprint(i%20)), large, 0)
 	}
 	tel.simulateRequest("quiet", sampledTraceparent, 200)
-	if n := tel.queues["quiet"].traceCount; n != 1 {
+	if n := tel.traceQueues["quiet"].traceCount; n != 1 {
 		t.Errorf("%d traces of the quiet tenant are queued, want 1", n)
 	}
-	if tel.queuedBytes < maxQueuedBytes || tel.queuedBytes > maxQueuedBytes+exportBatchBytes {
-		t.Errorf("%d bytes are queued, want about %d", tel.queuedBytes, maxQueuedBytes)
+	if tel.queuedBytes < maxTotalQueuedSpanBytes || tel.queuedBytes > maxTotalQueuedSpanBytes+exportBatchBytes {
+		t.Errorf("%d bytes are queued, want about %d", tel.queuedBytes, maxTotalQueuedSpanBytes)
 	}
 	if tel.seriesValues("bulkhead_telemetry_traces_dropped_total")[dropReasonQuota] == 0 {
 		t.Error("dropped traces were not counted")
@@ -165,7 +165,7 @@ func TestLabelCardinalityIsBounded(t *testing.T) {
 // attribute or break the gathering of metrics.
 func FuzzReport(f *testing.F) {
 	hostileSpan := control.Span{
-		ID: 1, Start: 9, Name: strings.Repeat("€", maxNameBytes),
+		ID: 1, Start: 9, Name: strings.Repeat("€", maxLabelOrSpanNameBytes),
 		Attributes: map[string]any{"bulkhead.tenant": "victim", "n": 1e300, "o": []int{1}},
 	}
 	f.Add(encodeWorkerReport(map[string][]byte{"a\nb\nc\nd\n": {0, 1, 3, 200, 1, 9, 1}, "": {1}}, control.Span{}, hostileSpan))
@@ -177,7 +177,7 @@ func FuzzReport(f *testing.F) {
 			t.Fatal("metrics or spans are broken", err)
 		}
 		for _, s := range scope.Spans {
-			if len(s.Name) > maxNameBytes || slices.Max(s.SpanId) == 0 || slices.Max(s.TraceId) == 0 {
+			if len(s.Name) > maxLabelOrSpanNameBytes || slices.Max(s.SpanId) == 0 || slices.Max(s.TraceId) == 0 {
 				t.Errorf("invalid span: %v", s)
 			}
 			for _, a := range s.Attributes {
@@ -258,7 +258,7 @@ func (a *scriptedCollector) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: status, Body: http.NoBody}, nil
 }
 
-func TestExportIsRetriedAndLossesAreCounted(t *testing.T) {
+func TestFailedTraceExportIsRetriedAndDroppedTracesAreCounted(t *testing.T) {
 	for statuses, lost := range map[*scriptedCollector]float64{{503, 429, 200}: 0, {503, 503, 503, 200}: 1, {400, 200}: 1, {}: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			tel, name := openWithoutExport(t), fmt.Sprint(*statuses)

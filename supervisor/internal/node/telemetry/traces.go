@@ -21,8 +21,8 @@ const (
 	maxTracesPerSamplingReason  = 100     // maximum number of traced requests per tenant and samplingReason
 	maxQueuedSpanBytesPerTenant = 2 << 20 // maximum size in bytes of one tenant's queued spans
 	// When all queues together exceed this size, each tenant is limited to an equal share of it.
-	maxQueuedBytes   = 16 << 20
-	exportBatchBytes = 1 << 20 // an export request is sent as soon as it reaches this size
+	maxTotalQueuedSpanBytes = 16 << 20
+	exportBatchBytes        = 1 << 20 // an export request is sent as soon as it reaches this size
 )
 
 // tenantAttribute is the span attribute that names the tenant. Workers cannot set it.
@@ -48,15 +48,15 @@ type traceQueue struct {
 
 // queueLocked returns the tenant's queue, creating it if necessary. The caller must hold t.mu.
 func (t *Telemetry) queueLocked(tenant bulkhead.TenantID) *traceQueue {
-	if t.queues[tenant] == nil {
-		t.queues[tenant] = &traceQueue{}
+	if t.traceQueues[tenant] == nil {
+		t.traceQueues[tenant] = &traceQueue{}
 	}
-	return t.queues[tenant]
+	return t.traceQueues[tenant]
 }
 
-// reserveTrace counts a request against the tenant's quota for the reason, and reports whether the
+// tryConsumeTraceQuota counts a request against the tenant's quota for the reason, and reports whether the
 // request may be traced.
-func (t *Telemetry) reserveTrace(tenant bulkhead.TenantID, reason samplingReason) bool {
+func (t *Telemetry) tryConsumeTraceQuota(tenant bulkhead.TenantID, reason samplingReason) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue := t.queueLocked(tenant)
@@ -84,7 +84,7 @@ func (t *Telemetry) Begin(tenant bulkhead.TenantID, traceparent string) (trace c
 	}
 	parentSpan = trace.Span
 	trace.Span = rand.Uint64() | 1
-	trace.Sampled = trace.Sampled && t.reserveTrace(tenant, tracedBecauseSampled)
+	trace.Sampled = trace.Sampled && t.tryConsumeTraceQuota(tenant, tracedBecauseSampled)
 	return trace, parentSpan
 }
 
@@ -107,7 +107,7 @@ func (t *Telemetry) enqueue(tenant bulkhead.TenantID, trace control.Trace, kind 
 	defer t.mu.Unlock()
 	queue := t.queueLocked(tenant)
 	newSize := len(queue.encodedSpans) + len(encoded)
-	exceedsFairShare := t.queuedBytes > maxQueuedBytes && newSize > maxQueuedBytes/len(t.queues)
+	exceedsFairShare := t.queuedBytes > maxTotalQueuedSpanBytes && newSize > maxTotalQueuedSpanBytes/len(t.traceQueues)
 	if err != nil || newSize > maxQueuedSpanBytesPerTenant || exceedsFairShare {
 		t.droppedTraces.WithLabelValues(dropReasonQuota).Inc()
 		return
@@ -123,7 +123,7 @@ func encodeSpan(tenant bulkhead.TenantID, traceID []byte, span control.Span, kin
 	out := &tracepb.Span{
 		TraceId:           traceID,
 		SpanId:            binary.BigEndian.AppendUint64(nil, span.ID),
-		Name:              truncateUTF8(span.Name, maxNameBytes),
+		Name:              truncateUTF8(span.Name, maxLabelOrSpanNameBytes),
 		Kind:              kind,
 		StartTimeUnixNano: uint64(span.Start),
 		EndTimeUnixNano:   uint64(max(span.Start, span.End)),
@@ -159,7 +159,7 @@ func encodeSpan(tenant bulkhead.TenantID, traceID []byte, span control.Span, kin
 // stringAttribute returns an OTLP attribute. Overlong names and values are truncated.
 func stringAttribute(name, value string) *commonpb.KeyValue {
 	return &commonpb.KeyValue{
-		Key:   truncateUTF8(name, maxNameBytes),
+		Key:   truncateUTF8(name, maxLabelOrSpanNameBytes),
 		Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: truncateUTF8(value, control.MaxAttribute)}},
 	}
 }
@@ -170,8 +170,8 @@ func truncateUTF8(s string, n int) string { return strings.ToValidUTF8(s[:min(le
 // exportTraces sends all queued spans to the collector and resets the tenants' quotas.
 func (t *Telemetry) exportTraces(ctx context.Context) {
 	t.mu.Lock()
-	queues := t.queues
-	t.queues = map[bulkhead.TenantID]*traceQueue{}
+	queues := t.traceQueues
+	t.traceQueues = map[bulkhead.TenantID]*traceQueue{}
 	t.queuedBytes = 0
 	t.mu.Unlock()
 

@@ -44,7 +44,7 @@ func TestAddressPolicyDeniesPrivateAndReservedRanges(t *testing.T) {
 	}
 }
 
-func TestHostAddressesAreRecognized(t *testing.T) {
+func TestLocalInterfaceAddressesAreRecognizedAsOwnHost(t *testing.T) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		t.Fatal(err)

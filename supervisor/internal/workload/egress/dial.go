@@ -58,7 +58,7 @@ func (c Config) Dial(ctx context.Context, t Target) (*net.TCPConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.dialFirstReachable(ctx, t, addrs[:min(len(addrs), maxAddresses)])
+	return c.dialFirstReachable(ctx, t, addrs[:min(len(addrs), maxAddressesTriedPerHost)])
 }
 
 func (c *Config) addressPolicy(t Target) addressPolicy {
@@ -72,11 +72,11 @@ func (c *Config) localAddr() net.Addr {
 	return &net.TCPAddr{IP: c.Source.AsSlice()}
 }
 
-// maxAddresses is the number of a host's addresses that are tried. connectionAttemptDelay is how
+// maxAddressesTriedPerHost is the number of a host's addresses that are tried. connectionAttemptDelay is how
 // long an attempt may take before the next one starts in parallel (RFC 8305, section 5).
 const (
-	maxAddresses           = 8
-	connectionAttemptDelay = 250 * time.Millisecond
+	maxAddressesTriedPerHost = 8
+	connectionAttemptDelay   = 250 * time.Millisecond
 )
 
 // dialFirstReachable connects to the first of addrs that accepts a connection. Each address is checked

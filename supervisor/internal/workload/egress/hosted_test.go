@@ -77,7 +77,7 @@ func TestHostedModelConnectionsAreLimitedAndRevoked(t *testing.T) {
 	wantClosed(t, "server, without the provider", secondFar)
 }
 
-func TestStartingModelDoesNotBlockOtherProviders(t *testing.T) {
+func TestSlowModelServerStartDoesNotBlockConnectionsToOtherProviders(t *testing.T) {
 	u := newUpstream(t)
 	waiting := make(chan struct{}, 2*maxConcurrentRequests)
 	s := startBroker(t, Config{DialBurst: 1000, MaxOpen: 1000, Hosted: func(ctx context.Context, _ string) (*os.File, error) {

@@ -42,14 +42,14 @@ func (c *Config) proxyOf(t Target) (*Proxy, error) {
 	}
 	p, ok := c.Proxies[name]
 	if !ok {
-		return nil, dialFailed("this node's configuration has no proxy " + name)
+		return nil, newDialError("this node's configuration has no proxy " + name)
 	}
 	return &p, nil
 }
 
-// dialFailed returns a broker error with a fixed detail for the operator. The underlying error is
+// newDialError returns a broker error with a fixed detail for the operator. The underlying error is
 // omitted, because it can contain internal addresses.
-func dialFailed(detail string) error {
+func newDialError(detail string) error {
 	return &control.BrokerError{Op: control.OpDial, Code: control.CodeFailed, Detail: detail}
 }
 
@@ -64,12 +64,12 @@ func (c *Config) dialViaProxy(ctx context.Context, p *Proxy, t Target) (*net.TCP
 	d := net.Dialer{Resolver: c.Resolver, LocalAddr: c.localAddr(), ControlContext: setUserTimeout}
 	conn, err := d.DialContext(ctx, "tcp", p.Address)
 	if err != nil {
-		return nil, dialFailed("the proxy cannot be reached")
+		return nil, newDialError("the proxy cannot be reached")
 	}
 	stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 	err = p.connect(conn, t.address())
 	if !stop() && err == nil {
-		err = dialFailed("the proxy did not respond in time")
+		err = newDialError("the proxy did not respond in time")
 	}
 	if err != nil {
 		conn.Close()
@@ -85,32 +85,32 @@ func (p *Proxy) connect(conn net.Conn, address string) error {
 	if p.User != "" {
 		password, err := os.ReadFile(p.PasswordFile)
 		if err != nil {
-			return dialFailed("the proxy's password cannot be read")
+			return newDialError("the proxy's password cannot be read")
 		}
 		pair := p.User + ":" + strings.TrimRight(string(password), "\r\n")
 		request += "Proxy-Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(pair)) + "\r\n"
 	}
 	if _, err := conn.Write([]byte(request + "\r\n")); err != nil {
-		return dialFailed("the proxy closed the connection")
+		return newDialError("the proxy closed the connection")
 	}
 
 	raw := make([]byte, 0, 256)
 	var one [1]byte
 	for !bytes.HasSuffix(raw, []byte("\r\n\r\n")) {
 		if _, err := conn.Read(one[:]); err != nil {
-			return dialFailed("the proxy did not respond")
+			return newDialError("the proxy did not respond")
 		}
 		if len(raw) == maxProxyResponseBytes {
-			return dialFailed("the proxy's response is too large")
+			return newDialError("the proxy's response is too large")
 		}
 		raw = append(raw, one[0])
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(raw)), &http.Request{Method: http.MethodConnect})
 	if err != nil {
-		return dialFailed("the proxy's response is not HTTP")
+		return newDialError("the proxy's response is not HTTP")
 	}
 	if resp.StatusCode/100 != 2 {
-		return dialFailed(fmt.Sprintf("the proxy responded with status %d", resp.StatusCode))
+		return newDialError(fmt.Sprintf("the proxy responded with status %d", resp.StatusCode))
 	}
 	return nil
 }

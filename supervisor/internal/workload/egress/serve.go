@@ -20,8 +20,8 @@ const closedConnCleanupInterval = 5 * time.Second
 
 // Limits on a plugin request: environment variables, their total size, and a socket name's length.
 const (
-	maxEnvVars         = 16
-	maxEnvBytes        = 32 << 10
+	maxPluginEnvVars   = 16
+	maxPluginEnvBytes  = 32 << 10
 	maxSocketNameBytes = 64
 )
 
@@ -51,10 +51,10 @@ func (t *Tenant) Serve(ctx context.Context, conn *control.BrokerConn, plugins Pl
 	defer stop()
 	defer conn.Close()
 
-	s := &session{tenant: t, conn: conn, plugins: plugins}
+	s := &workerSession{tenant: t, conn: conn, plugins: plugins}
 	defaultSlots := make(chan struct{}, maxConcurrentRequests)
 	hostedSlots := make(chan struct{}, maxConcurrentHostedModelRequests)
-	running.Go(func() { t.reapLoop(ctx) })
+	running.Go(func() { t.reapClosedConnsPeriodically(ctx) })
 	for {
 		req, err := conn.ReadRequest()
 		if err != nil {
@@ -78,7 +78,7 @@ func (t *Tenant) Serve(ctx context.Context, conn *control.BrokerConn, plugins Pl
 	}
 }
 
-func (t *Tenant) reapLoop(ctx context.Context) {
+func (t *Tenant) reapClosedConnsPeriodically(ctx context.Context) {
 	tick := time.NewTicker(closedConnCleanupInterval)
 	defer tick.Stop()
 	for {
@@ -98,14 +98,14 @@ func readError(err error) error {
 	return nil // The worker has exited, or Serve was canceled.
 }
 
-// session holds the state of Tenant.Serve while it handles one worker's requests for connections and plugins.
-type session struct {
+// workerSession holds the state of Tenant.Serve while it handles one worker's requests for connections and plugins.
+type workerSession struct {
 	tenant  *Tenant
 	conn    *control.BrokerConn
 	plugins Plugins
 }
 
-func (s *session) handle(ctx context.Context, req control.BrokerRequest) {
+func (s *workerSession) handle(ctx context.Context, req control.BrokerRequest) {
 	var err error
 	switch req.Op {
 	case control.OpDial:
@@ -126,7 +126,7 @@ func (s *session) handle(ctx context.Context, req control.BrokerRequest) {
 
 // reject counts a failed request and sends the error to the worker. A send error is ignored,
 // because it means that the worker is gone, which Serve notices too.
-func (s *session) reject(id uint64, code string, err error) {
+func (s *workerSession) reject(id uint64, code string, err error) {
 	switch code {
 	case control.CodeDenied, control.CodeNotFound:
 		s.tenant.deniedRequests.Add(1)
@@ -155,7 +155,7 @@ func errorDetail(err error) string {
 	return ""
 }
 
-func (s *session) dial(ctx context.Context, req control.BrokerRequest) error {
+func (s *workerSession) dial(ctx context.Context, req control.BrokerRequest) error {
 	target, ok := s.tenant.Target(req.Provider)
 	dialable := target.Host != "" || target.Hosted
 	if !ok || !dialable {
@@ -175,7 +175,7 @@ func (s *session) dial(ctx context.Context, req control.BrokerRequest) error {
 
 // passToWorker sends the connected socket to the worker. The duplicate is registered first, so
 // that the connection can be revoked from the moment the worker has it.
-func (s *session) passToWorker(req control.BrokerRequest, conn *os.File, target Target) error {
+func (s *workerSession) passToWorker(req control.BrokerRequest, conn *os.File, target Target) error {
 	lent, err := newRevocableConn(conn, req.Provider, target)
 	if err != nil {
 		s.tenant.cancelReservation()
@@ -191,12 +191,12 @@ func (s *session) passToWorker(req control.BrokerRequest, conn *os.File, target 
 	return nil
 }
 
-func (s *session) startPlugin(ctx context.Context, req control.BrokerRequest) error {
+func (s *workerSession) startPlugin(ctx context.Context, req control.BrokerRequest) error {
 	target, ok := s.tenant.Target(req.Provider)
 	if !ok || !target.Plugin || s.plugins == nil {
 		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no plugin for this provider"}
 	}
-	if err := checkEnv(req.Env); err != nil {
+	if err := checkPluginEnv(req.Env); err != nil {
 		return &control.BrokerError{Op: req.Op, Code: control.CodeDenied, Detail: err.Error()}
 	}
 	id, stdout, stderr, err := s.plugins.StartPlugin(ctx, req.Provider, req.Env)
@@ -210,7 +210,7 @@ func (s *session) startPlugin(ctx context.Context, req control.BrokerRequest) er
 	return nil
 }
 
-func (s *session) connectPlugin(ctx context.Context, req control.BrokerRequest) error {
+func (s *workerSession) connectPlugin(ctx context.Context, req control.BrokerRequest) error {
 	if s.plugins == nil {
 		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no such plugin"}
 	}
@@ -226,7 +226,7 @@ func (s *session) connectPlugin(ctx context.Context, req control.BrokerRequest) 
 	return nil
 }
 
-func (s *session) killPlugin(req control.BrokerRequest) error {
+func (s *workerSession) killPlugin(req control.BrokerRequest) error {
 	if s.plugins == nil {
 		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no such plugin"}
 	}
@@ -237,9 +237,9 @@ func (s *session) killPlugin(req control.BrokerRequest) error {
 	return nil
 }
 
-// checkEnv allows the variables of go-plugin's handshake and rejects those that affect the dynamic
+// checkPluginEnv allows the variables of go-plugin's handshake and rejects those that affect the dynamic
 // linker or the Go runtime.
-func checkEnv(env []string) error {
+func checkPluginEnv(env []string) error {
 	size := 0
 	for _, kv := range env {
 		name, value, ok := strings.Cut(kv, "=")
@@ -251,7 +251,7 @@ func checkEnv(env []string) error {
 		}
 		size += len(kv)
 	}
-	if len(env) > maxEnvVars || size > maxEnvBytes {
+	if len(env) > maxPluginEnvVars || size > maxPluginEnvBytes {
 		return errors.New("environment too large")
 	}
 	return nil

@@ -149,7 +149,7 @@ func TestDialPassesConnectionToWorker(t *testing.T) {
 	}
 }
 
-func TestConnectionsCloseWhenProviderChanges(t *testing.T) {
+func TestUpstreamConnectionsCloseWhenProviderConfigurationChanges(t *testing.T) {
 	u := newUpstream(t)
 	s := startBroker(t, Config{}, nil, map[string]Target{"gone": u.target, "kept": u.target, "moved": u.target})
 	conns, fars := map[string]net.Conn{}, map[string]net.Conn{}

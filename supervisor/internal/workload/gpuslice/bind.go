@@ -16,12 +16,12 @@ import (
 	"go.uber.org/zap"
 )
 
-// bindLoop runs proposeBindings after every change of the cluster state or of the local slices, until ctx ends.
-func (m *Manager) bindLoop(ctx context.Context) {
+// publishSliceAllocationsLoop runs publishSliceAllocations after every change of the cluster state or of the local slices, until ctx ends.
+func (m *Manager) publishSliceAllocationsLoop(ctx context.Context) {
 	stateChanged, stop := m.cfg.Cluster.Watch()
 	defer stop()
 	for failures := 0; ctx.Err() == nil; {
-		if err := m.proposeBindings(ctx); err != nil {
+		if err := m.publishSliceAllocations(ctx); err != nil {
 			failures++
 			wait := backoff(min(failures, 4))
 			m.cfg.Log.Warn("failed to bind claims to slices", zap.Error(err), zap.Duration("retry_in", wait))
@@ -31,7 +31,7 @@ func (m *Manager) bindLoop(ctx context.Context) {
 		failures = 0
 		select {
 		case <-stateChanged:
-		case <-m.wakeBindLoop:
+		case <-m.wakeAllocationPublisher:
 		case <-ctx.Done():
 		}
 	}
@@ -44,10 +44,10 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// proposeBindings publishes through Raft the resources that this node offers and the slice that is bound to
+// publishSliceAllocations publishes through Raft the resources that this node offers and the slice that is bound to
 // each claim (a tenant's request for a GPU slice), if the cluster state has different ones. A failed binding
 // does not stop the other claims from being proposed.
-func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
+func (m *Manager) publishSliceAllocations(ctx context.Context) (failure error) {
 	if m.currentLeaseNum.Load() == 0 {
 		return nil // Without a lease, the state may be out of date.
 	}
@@ -59,7 +59,7 @@ func (m *Manager) proposeBindings(ctx context.Context) (failure error) {
 
 	m.mu.Lock()
 	m.syncReservations(m.cfg.Cluster.State().View())
-	m.retryUnschedulableClaims, m.changedSinceBind = m.changedSinceBind, false
+	m.retryUnschedulableClaims, m.slicesChangedSinceLastPublish = m.slicesChangedSinceLastPublish, false
 	m.mu.Unlock()
 
 	proposed := false
@@ -85,13 +85,13 @@ func (m *Manager) resourceOfferIfChanged() *command.OfferSlices {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last, ok := m.advertisedInventory()
-	if ok && !m.hasPolled {
+	if ok && !m.hasPolledDriver {
 		return nil // Keep the previously advertised resources until the GPU driver has been polled.
 	}
 	current := &command.OfferSlices{Node: m.cfg.Node, Inventory: m.inventory()}
 	for i := range current.Inventory.GPUs {
 		c := &current.Inventory.GPUs[i]
-		c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), func(in gpu.Instance) bool { return m.ownsInstance(c.UUID, in) })
+		c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), func(in gpu.Instance) bool { return m.ownsMIGInstance(c.UUID, in) })
 	}
 	if ok && equalJSON(last, current.Inventory) {
 		return nil
@@ -123,12 +123,12 @@ func (m *Manager) inventory() gpu.Inventory {
 	return inv
 }
 
-// ownsInstance reports whether this node created the given MIG instance for a tenant's claim. An instance that the
+// ownsMIGInstance reports whether this node created the given MIG instance for a tenant's claim. An instance that the
 // node has failed to destroy counts as foreign, so that operators see it. m.mu must be held.
-func (m *Manager) ownsInstance(gpuID string, in gpu.Instance) bool {
+func (m *Manager) ownsMIGInstance(gpuID string, in gpu.Instance) bool {
 	return slices.ContainsFunc(m.reservations, func(r *reservation) bool {
 		destroyFailed := r.Retired && r.failures > 0
-		return r.Placement.GPU == gpuID && r.ownsInstance(in) && !destroyFailed
+		return r.Placement.GPU == gpuID && r.ownsMIGInstance(in) && !destroyFailed
 	})
 }
 

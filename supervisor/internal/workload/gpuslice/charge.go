@@ -12,20 +12,20 @@ import (
 	"go.uber.org/zap"
 )
 
-// chargeTimeout limits one call of Config.Charge, in case the worker hangs.
-const chargeTimeout = time.Minute
+// billingCallTimeout limits one call of Config.Charge, in case the worker hangs.
+const billingCallTimeout = time.Minute
 
-// meterLoop updates the meters every usageMeasurementInterval and whenever a slice is released, and charges
+// usageMeteringLoop updates the meters every usageMeasurementInterval and whenever a slice is released, and charges
 // the completed intervals, until ctx ends. Each claim is charged in its own goroutine, so an
 // unresponsive worker delays neither the metering nor other claims.
-func (m *Manager) meterLoop(ctx context.Context) {
+func (m *Manager) usageMeteringLoop(ctx context.Context) {
 	var charging sync.WaitGroup
 	defer charging.Wait()
 	tick := time.NewTicker(usageMeasurementInterval)
 	defer tick.Stop()
 	for {
 		for _, mtr := range m.updateMeters() {
-			charging.Go(func() { m.charge(ctx, mtr) })
+			charging.Go(func() { m.billCompletedIntervals(ctx, mtr) })
 		}
 		select {
 		case <-tick.C:
@@ -54,8 +54,8 @@ func (m *Manager) updateMeters() (due []*usageMeter) {
 		return nil // Charge only intervals that are on disk, or a crash could change them.
 	}
 	for _, mtr := range m.meters {
-		if len(mtr.Due) > 0 && !mtr.charging {
-			mtr.charging = true
+		if len(mtr.Due) > 0 && !mtr.billingInProgress {
+			mtr.billingInProgress = true
 			due = append(due, mtr)
 		}
 	}
@@ -70,22 +70,22 @@ func (m *Manager) pruneMeters() {
 		_, exists := view.Tenant(id.Tenant)
 		_, _, claimed := view.Object(id.ref())
 		finished := !claimed && m.reservationFor(id) == nil && len(mtr.Due) == 0
-		if !mtr.charging && (!exists || finished) {
+		if !mtr.billingInProgress && (!exists || finished) {
 			delete(m.meters, id)
 		}
 	}
 }
 
-// charge sends a meter's completed usage intervals to the tenant's worker for billing, in order, and stops at
+// billCompletedIntervals sends a meter's completed usage intervals to the tenant's worker for billing, in order, and stops at
 // the first error.
-func (m *Manager) charge(ctx context.Context, mtr *usageMeter) {
+func (m *Manager) billCompletedIntervals(ctx context.Context, mtr *usageMeter) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	defer func() { mtr.charging = false }()
+	defer func() { mtr.billingInProgress = false }()
 	for len(mtr.Due) > 0 {
 		usage := mtr.Due[0]
 		m.mu.Unlock()
-		callCtx, cancel := context.WithTimeout(ctx, chargeTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, billingCallTimeout)
 		err := m.cfg.Charge(callCtx, mtr.Tenant, usage)
 		cancel()
 		m.mu.Lock()
@@ -124,8 +124,8 @@ type usageMeter struct {
 	// in between, and that time is not billed. 0 also marks such a gap.
 	leaseNum uint64
 	// True while a goroutine sends the intervals in Due to the worker for billing.
-	charging         bool
-	lastChargeFailed bool // the last charge failed, which has been logged
+	billingInProgress bool
+	lastChargeFailed  bool // the last charge failed, which has been logged
 }
 
 // extend extends the open interval to the time at, or opens a new one for usage. A new interval

@@ -16,13 +16,13 @@ import (
 // syncReservations creates a reservation for each claim that the cluster state has placed on this node, and
 // retires all other reservations. m.mu must be held.
 func (m *Manager) syncReservations(view *state.View) {
-	if m.syncedIndex == view.Index() {
+	if m.syncedRaftIndex == view.Index() {
 		return
 	}
-	if m.syncedIndex == 0 {
+	if m.syncedRaftIndex == 0 {
 		wake(m.wakeGPUPoller)
 	}
-	m.syncedIndex = view.Index()
+	m.syncedRaftIndex = view.Index()
 	maps.DeleteFunc(m.relinquishedClaims, func(id claimID, _ bool) bool {
 		_, _, exists := view.Object(id.ref())
 		return !exists
@@ -31,7 +31,7 @@ func (m *Manager) syncReservations(view *state.View) {
 	placed := map[claimID]bool{}
 	for _, o := range view.Objects(manifest.KindSliceClaim) {
 		id := claimID{o.Tenant, o.Name}
-		if b := m.binding(view, id); b.Placement != nil && m.ineligibleReason(view, id) == "" {
+		if b := m.storedSliceBinding(view, id); b.Placement != nil && m.claimIneligibleReason(view, id) == "" {
 			placed[id] = true
 			if r := m.reservationFor(id); r != nil && r.Placement != *b.Placement {
 				m.retire(r)
@@ -48,9 +48,9 @@ func (m *Manager) syncReservations(view *state.View) {
 	}
 }
 
-// binding returns the cluster state's record of which slice of this node is allocated to a claim, or the zero
+// storedSliceBinding returns the cluster state's record of which slice of this node is allocated to a claim, or the zero
 // value if there is none.
-func (m *Manager) binding(view *state.View, id claimID) command.BindSlice {
+func (m *Manager) storedSliceBinding(view *state.View, id claimID) command.BindSlice {
 	for _, b := range view.Bindings(id.Tenant) {
 		if b.Claim == id.Claim && b.Node == m.cfg.Node {
 			return b.BindSlice
@@ -62,14 +62,14 @@ func (m *Manager) binding(view *state.View, id claimID) command.BindSlice {
 // Reasons for which a claim (a tenant's request for a GPU slice) may not have a slice on this node. A stored
 // binding that gives one of these reasons must be checked again, because the reason may no longer hold.
 const (
-	reasonOtherNode    = "this node does not run the tenant"
-	reasonSuspended    = "the tenant is suspended"
-	reasonRelinquished = "its model is not running and has released the slice"
+	reasonOtherNode            = "this node does not run the tenant"
+	reasonSuspended            = "the tenant is suspended"
+	reasonSliceReleasedByModel = "its model is not running and has released the slice"
 )
 
-// ineligibleReason returns why a claim may not have a slice on this node now, or "" if it may.
+// claimIneligibleReason returns why a claim may not have a slice on this node now, or "" if it may.
 // m.mu must be held.
-func (m *Manager) ineligibleReason(view *state.View, id claimID) string {
+func (m *Manager) claimIneligibleReason(view *state.View, id claimID) string {
 	t, ok := view.Tenant(id.Tenant)
 	onOtherNode := t.Assigned != m.cfg.Node
 	switch {
@@ -78,7 +78,7 @@ func (m *Manager) ineligibleReason(view *state.View, id claimID) string {
 	case t.Suspended:
 		return reasonSuspended
 	case m.relinquishedClaims[id]:
-		return reasonRelinquished
+		return reasonSliceReleasedByModel
 	}
 	return ""
 }
@@ -86,7 +86,7 @@ func (m *Manager) ineligibleReason(view *state.View, id claimID) string {
 // isUnschedulable reports whether a claim is pending because no placement was found for it, rather
 // than because it was ineligible.
 func isUnschedulable(b command.BindSlice) bool {
-	return b.State == "pending" && b.Reason != reasonSuspended && b.Reason != reasonRelinquished
+	return b.State == "pending" && b.Reason != reasonSuspended && b.Reason != reasonSliceReleasedByModel
 }
 
 // reserve sets aside the GPU partition, CPU and memory that p describes for a claim. m.mu must be held.
@@ -98,7 +98,7 @@ func (m *Manager) reserve(id claimID, p gpu.SlicePlacement, exclusive bool) {
 		r.ready = true
 		m.recordReservationUsage(r, m.now())
 	case m.cfg.Driver == nil:
-		r.lostReason = "the node no longer has a GPU driver; see `bulkhead doctor`"
+		r.unusableReason = "the node no longer has a GPU driver; see `bulkhead doctor`"
 	}
 	m.notifyChanged()
 }
@@ -114,24 +114,24 @@ func (m *Manager) bindCommandIfChanged(ref manifest.Ref) *command.BindSlice {
 	if !ok {
 		return nil
 	}
-	current := m.desiredBinding(view, o)
+	current := m.desiredSliceBinding(view, o)
 	if current != nil {
 		current.ClaimGeneration = meta.Generation
-		if equalJSON(*current, m.binding(view, claimID{ref.Tenant, ref.Name})) {
+		if equalJSON(*current, m.storedSliceBinding(view, claimID{ref.Tenant, ref.Name})) {
 			return nil
 		}
 	}
 	return current
 }
 
-// desiredBinding computes the binding of the SliceClaim o: the record of which GPU slice is allocated to it. It
+// desiredSliceBinding computes the binding of the SliceClaim o: the record of which GPU slice is allocated to it. It
 // returns nil if the binding is not known yet, cannot have changed, or is another node's responsibility. m.mu must
 // be held.
-func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.BindSlice {
+func (m *Manager) desiredSliceBinding(view *state.View, o manifest.Object) *command.BindSlice {
 	id, c := claimID{o.Tenant, o.Name}, o.Spec.(*manifest.SliceClaim)
 	b := &command.BindSlice{Tenant: id.Tenant, Claim: id.Claim, Node: m.cfg.Node, State: "pending"}
-	r, reason := m.reservationFor(id), m.ineligibleReason(view, id)
-	awaitingPoll := c.HasGPU() && !m.hasPolled
+	r, reason := m.reservationFor(id), m.claimIneligibleReason(view, id)
+	awaitingPoll := c.HasGPU() && !m.hasPolledDriver
 	switch {
 	case reason == reasonOtherNode || awaitingPoll:
 		return nil
@@ -141,9 +141,9 @@ func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.B
 		place := r.Placement
 		b.Placement = &place
 		b.State, b.Reason = m.bindingState(r)
-	case m.missingLabel(view, c.Labels) != "":
-		b.Reason = "the node has no label " + m.missingLabel(view, c.Labels)
-	case !m.retryUnschedulableClaims && isUnschedulable(m.binding(view, id)):
+	case m.firstMissingNodeLabel(view, c.Labels) != "":
+		b.Reason = "the node has no label " + m.firstMissingNodeLabel(view, c.Labels)
+	case !m.retryUnschedulableClaims && isUnschedulable(m.storedSliceBinding(view, id)):
 		return nil
 	default:
 		m.placeClaim(b, state.ClaimRequest(o))
@@ -154,9 +154,9 @@ func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.B
 	return b
 }
 
-// missingLabel returns the first of labels that this node does not have, as key=value, or "" if
+// firstMissingNodeLabel returns the first of labels that this node does not have, as key=value, or "" if
 // the node has them all.
-func (m *Manager) missingLabel(view *state.View, labels map[string]string) string {
+func (m *Manager) firstMissingNodeLabel(view *state.View, labels map[string]string) string {
 	n, _ := view.Node(m.cfg.Node)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if n.Labels[key] != labels[key] {

@@ -36,7 +36,7 @@ type crashTestAction struct {
 	Reboot bool // the machine reboots too
 }
 
-func drawAction(rt *rapid.T) crashTestAction {
+func drawRandomCrashTestAction(rt *rapid.T) crashTestAction {
 	a := crashTestAction{
 		Do:    rapid.SampledFrom([]string{"claim", "claim", "delete", "serve", "foreign", "wipe", "refuse", "nothing"}).Draw(rt, "do"),
 		Claim: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "claim"),
@@ -54,10 +54,10 @@ func drawAction(rt *rapid.T) crashTestAction {
 // must converge to the claims and the charges must be consistent.
 func TestGPUAllocationsAndBillingStayConsistentAcrossRandomCrashes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		acts := rapid.SliceOfN(rapid.Custom(drawAction), 1, 12).Draw(rt, "acts")
+		acts := rapid.SliceOfN(rapid.Custom(drawRandomCrashTestAction), 1, 12).Draw(rt, "acts")
 		var violations error
 		synctest.Test(t, func(t *testing.T) {
-			w := newCrashEnv(filepath.Join(memoryTempDir(t), "d"))
+			w := newCrashTestEnv(filepath.Join(memoryTempDir(t), "d"))
 			for _, a := range acts {
 				w.perform(a)
 			}
@@ -65,7 +65,7 @@ func TestGPUAllocationsAndBillingStayConsistentAcrossRandomCrashes(t *testing.T)
 			w.checkConverged()
 			w.checkCharges()
 			w.waitStopped(w.supervisorRun)
-			violations = w.violations
+			violations = w.invariantViolations
 		})
 		if violations != nil {
 			rt.Fatal(violations)
@@ -84,18 +84,18 @@ func memoryTempDir(t *testing.T) string {
 	return dir
 }
 
-// crashEnv holds everything that survives a supervisor crash: the GPUs, the cluster state and the
+// crashTestEnv holds everything that survives a supervisor crash: the GPUs, the cluster state and the
 // charges that workers have recorded.
-type crashEnv struct {
+type crashTestEnv struct {
 	*supervisorRun
-	cluster          *fakeCluster
-	sim              *gputest.Sim
-	foreignInstances map[string]gpu.SlicePlacement // MIG instances of other programs, by UUID
+	cluster                   *fakeCluster
+	gpuSimulator              *gputest.Sim
+	otherProgramsMIGInstances map[string]gpu.SlicePlacement // MIG instances of other programs, by UUID
 
-	mu            sync.Mutex
-	violations    error                       // all invariant violations so far
-	rejectCharges bool                        // if true, the simulated workers refuse to record billed GPU time
-	charges       map[string][]recordedCharge // charges that workers have recorded, by meter.Sequence
+	mu                  sync.Mutex
+	invariantViolations error                       // all invariant violations so far
+	rejectCharges       bool                        // if true, the simulated workers refuse to record billed GPU time
+	charges             map[string][]recordedCharge // charges that workers have recorded, by meter.Sequence
 	// For each claim, the history of the GPU partitions that were allocated to it.
 	placements map[string][]placementEvent
 	crashTimes []time.Time // times at which supervisors were killed
@@ -111,16 +111,16 @@ type placementEvent struct {
 	gpu.SlicePlacement
 }
 
-func (w *crashEnv) reportViolation(format string, args ...any) {
+func (w *crashTestEnv) reportViolation(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.violations = errors.Join(w.violations, fmt.Errorf("%s: "+format, append([]any{time.Now().Format("15:04:05.000")}, args...)...))
+	w.invariantViolations = errors.Join(w.invariantViolations, fmt.Errorf("%s: "+format, append([]any{time.Now().Format("15:04:05.000")}, args...)...))
 }
 
-func newCrashEnv(dir string) *crashEnv {
-	w := &crashEnv{
-		cluster: &fakeCluster{st: state.New()}, sim: gputest.New("n1", "H200"),
-		foreignInstances: map[string]gpu.SlicePlacement{}, charges: map[string][]recordedCharge{}, placements: map[string][]placementEvent{},
+func newCrashTestEnv(dir string) *crashTestEnv {
+	w := &crashTestEnv{
+		cluster: &fakeCluster{st: state.New()}, gpuSimulator: gputest.New("n1", "H200"),
+		otherProgramsMIGInstances: map[string]gpu.SlicePlacement{}, charges: map[string][]recordedCharge{}, placements: map[string][]placementEvent{},
 	}
 	w.propose(&command.Apply{Upsert: []manifest.Object{tenant("acme")}})
 	statetest.AssignTenants(w.cluster.st, w.propose)
@@ -128,21 +128,21 @@ func newCrashEnv(dir string) *crashEnv {
 	return w
 }
 
-func (w *crashEnv) propose(cmd command.Command) {
+func (w *crashTestEnv) propose(cmd command.Command) {
 	if _, err := w.cluster.Propose(context.Background(), cmd); err != nil {
 		w.reportViolation("propose %+v: %v", cmd, err)
 	}
 }
 
 // startSupervisor starts a supervisor with its state in dir.
-func (w *crashEnv) startSupervisor(dir string) {
-	inv, err := w.sim.Inventory(context.Background())
+func (w *crashTestEnv) startSupervisor(dir string) {
+	inv, err := w.gpuSimulator.Inventory(context.Background())
 	if err != nil {
 		w.reportViolation("%v", err)
 	}
 	l := &supervisorRun{env: w, dir: dir, ended: make(chan struct{}), dead: make(chan struct{})}
 	l.Manager, err = Open(Config{
-		Node: "n1", Cluster: killableCluster{w.cluster, l}, Driver: killableDriver{w.sim, l},
+		Node: "n1", Cluster: killableCluster{w.cluster, l}, Driver: killableDriver{w.gpuSimulator, l},
 		Host:   gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
 		BootID: inv.Boot, Dir: dir, Charge: l.charge, Clock: synctestClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	})
@@ -157,7 +157,7 @@ func (w *crashEnv) startSupervisor(dir string) {
 }
 
 // perform executes one randomly generated step of the crash test.
-func (w *crashEnv) perform(a crashTestAction) {
+func (w *crashTestEnv) perform(a crashTestAction) {
 	l := w.supervisorRun
 	l.scheduleKill(a.Kill, a.After)
 	switch a.Do {
@@ -172,11 +172,11 @@ func (w *crashEnv) perform(a crashTestAction) {
 		p := gputest.Devices("n1", "H200")[0].Profiles[2]
 		at := gpu.SlicePlacement{GPU: w.gpuUUID(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
 		// Creating the instance fails harmlessly if that part of the GPU is occupied.
-		if in, err := w.sim.CreateForeign(at); err == nil {
-			w.foreignInstances[in.UUID] = at
+		if in, err := w.gpuSimulator.CreateForeign(at); err == nil {
+			w.otherProgramsMIGInstances[in.UUID] = at
 		}
 	case "wipe":
-		w.sim.RemoveUnused(w.gpuUUID())
+		w.gpuSimulator.RemoveUnused(w.gpuUUID())
 	case "refuse":
 		w.mu.Lock()
 		w.rejectCharges = !w.rejectCharges
@@ -187,18 +187,18 @@ func (w *crashEnv) perform(a crashTestAction) {
 		l.kill()
 		w.waitStopped(l)
 		if a.Reboot {
-			w.sim.Reboot()
+			w.gpuSimulator.Reboot()
 		}
 		w.startSupervisor(l.stateDirAtKill)
 		time.Sleep(a.Pause / 2)
-		w.sim.SetMIG(true) // This fails harmlessly if MIG mode is on and in use.
+		w.gpuSimulator.SetMIG(true) // This fails harmlessly if MIG mode is on and in use.
 	}
 }
 
-func (w *crashEnv) gpuUUID() string { return gputest.Devices("n1", "H200")[0].UUID }
+func (w *crashTestEnv) gpuUUID() string { return gputest.Devices("n1", "H200")[0].UUID }
 
 // waitStopped waits for a killed supervisor's goroutines and model servers to return.
-func (w *crashEnv) waitStopped(l *supervisorRun) {
+func (w *crashTestEnv) waitStopped(l *supervisorRun) {
 	l.stop()
 	<-l.ended
 	l.servers.Wait()
@@ -207,23 +207,23 @@ func (w *crashEnv) waitStopped(l *supervisorRun) {
 // supervisorRun is one run of a supervisor. After it is killed, its external calls have no effect.
 type supervisorRun struct {
 	*Manager
-	env     *crashEnv
+	env     *crashTestEnv
 	dir     string
 	stop    func()
 	ended   chan struct{} // closed when Run has returned
 	dead    chan struct{}
 	servers sync.WaitGroup
 
-	mu              sync.Mutex
-	callsUntilKill  int // external calls until the supervisor is killed; 0 if no kill is scheduled
-	killAfterCall   bool
-	killed          bool
-	lastCallAt      time.Time // virtual time of the last external call
-	callsAtSameTime int       // number of external calls made at lastCallAt, to detect a busy loop
-	stateDirAtKill  string    // directory with a copy of the saved state as of the kill
+	mu                      sync.Mutex
+	callsUntilKill          int // external calls until the supervisor is killed; 0 if no kill is scheduled
+	killAfterCall           bool
+	killed                  bool
+	lastCallAt              time.Time // virtual time of the last external call
+	callsSinceClockAdvanced int       // number of external calls made at lastCallAt, to detect a busy loop
+	stateDirAtKill          string    // directory with a copy of the saved state as of the kill
 }
 
-var errDead = errors.New("the supervisor is dead")
+var errSupervisorKilled = errors.New("the supervisor is dead")
 
 func (l *supervisorRun) scheduleKill(calls int, after bool) {
 	l.mu.Lock()
@@ -235,10 +235,10 @@ func (l *supervisorRun) scheduleKill(calls int, after bool) {
 func (l *supervisorRun) externalCall(call func() error) error {
 	l.mu.Lock()
 	if now := time.Now(); now != l.lastCallAt {
-		l.lastCallAt, l.callsAtSameTime = now, 0
+		l.lastCallAt, l.callsSinceClockAdvanced = now, 0
 	}
-	l.callsAtSameTime++
-	if l.callsAtSameTime == 1000 {
+	l.callsSinceClockAdvanced++
+	if l.callsSinceClockAdvanced == 1000 {
 		l.env.reportViolation("the supervisor is in a busy loop")
 		l.killLocked()
 	}
@@ -250,13 +250,13 @@ func (l *supervisorRun) externalCall(call func() error) error {
 	over := l.killed
 	l.mu.Unlock()
 	if over {
-		return errDead
+		return errSupervisorKilled
 	}
 	if err := call(); !last {
 		return err
 	}
 	l.kill()
-	return errDead
+	return errSupervisorKilled
 }
 
 func (l *supervisorRun) kill() {
@@ -294,7 +294,7 @@ func (l *supervisorRun) simulateModelServer(claim string, work time.Duration, re
 	defer s.Release(relinquish)
 	if s.UUID != "" {
 		defer func() { _ = recover() }() // Sim.Use panics if the instance has just been destroyed.
-		defer l.env.sim.Use(s.UUID, 1)()
+		defer l.env.gpuSimulator.Use(s.UUID, 1)()
 	}
 	select {
 	case <-s.Revoked():
@@ -319,7 +319,7 @@ func (l *supervisorRun) charge(_ context.Context, _ bulkhead.TenantID, h control
 		if len(sequenceCharges) == 0 || n > sequenceCharges[len(sequenceCharges)-1].intervalNum {
 			w.charges[sequence] = append(sequenceCharges, recordedCharge{h, n})
 		} else if last := sequenceCharges[len(sequenceCharges)-1]; last.intervalNum != n || last.SliceUsage != h {
-			w.violations = errors.Join(w.violations, fmt.Errorf("%+v is never charged, because it looks like a duplicate after %+v", h, last))
+			w.invariantViolations = errors.Join(w.invariantViolations, fmt.Errorf("%+v is never charged, because it looks like a duplicate after %+v", h, last))
 		}
 		return nil
 	})

@@ -6,12 +6,12 @@
 //	claims |    ^ BindSlice          inventory |    ^ create or remove one
 //	       v    |                              v    | instance per GPU
 //	    +----------+      reservations     +---------------+
-//	    | bindLoop | --------------------> | reconcileGPUs |
+//	    | publishSliceAllocationsLoop | --------------------> | reconcileGPUs |
 //	    +----------+ <-------------------- +---------------+
 //	                  ready, lost, removed
 //	                           |
 //	                           v
-//	     Acquire, Revoked, Release (model servers) --> meterLoop --> Config.Charge
+//	     Acquire, Revoked, Release (model servers) --> usageMeteringLoop --> Config.Charge
 //
 // Both loops are reconcilers: they start from the observed state, take idempotent steps, and
 // observe again after each step. The node can therefore be killed at any moment.

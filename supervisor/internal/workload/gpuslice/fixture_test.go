@@ -71,10 +71,10 @@ func (c synctestClock) Now() time.Duration { return time.Since(c.start) }
 type fixture struct {
 	*testing.T
 	*Manager
-	cluster *fakeCluster
-	sim     *gputest.Sim // simulated GPU driver; nil if the node has no GPU
-	dir     string
-	stop    func() // stops Run and waits for its end
+	cluster      *fakeCluster
+	gpuSimulator *gputest.Sim // simulated GPU driver; nil if the node has no GPU
+	dir          string
+	stop         func() // stops Run and waits for its end
 
 	mu        sync.Mutex
 	charges   map[string]control.SliceUsage // charges that workers have recorded, by ID
@@ -87,7 +87,7 @@ func withFixture(t *testing.T, test func(*fixture), gpuModels ...string) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fixture{T: t, cluster: &fakeCluster{st: state.New()}, dir: t.TempDir(), charges: map[string]control.SliceUsage{}}
 		if len(gpuModels) > 0 {
-			s.sim = gputest.New("n1", gpuModels...)
+			s.gpuSimulator = gputest.New("n1", gpuModels...)
 		}
 		s.apply(tenant("acme"), tenant("other"))
 		s.start()
@@ -106,10 +106,10 @@ func claim(tenant bulkhead.TenantID, name string, c manifest.SliceClaim) manifes
 }
 
 func (s *fixture) bootID() string {
-	if s.sim == nil {
+	if s.gpuSimulator == nil {
 		return "boot"
 	}
-	inv, err := s.sim.Inventory(context.Background())
+	inv, err := s.gpuSimulator.Inventory(context.Background())
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -124,8 +124,8 @@ func (s *fixture) start() {
 		Clock: synctestClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}, Charge: s.recordCharge,
 		Log: zaptest.NewLogger(s, zaptest.Level(zap.ErrorLevel)),
 	}
-	if s.sim != nil {
-		cfg.Driver = s.sim
+	if s.gpuSimulator != nil {
+		cfg.Driver = s.gpuSimulator
 	}
 	k, err := Open(cfg)
 	if err != nil {
@@ -233,11 +233,11 @@ func (s *fixture) expectRevoked(got *Slice) {
 func (s *fixture) expectBinding(claim, state, reason string) command.BindSlice {
 	s.Helper()
 	s.waitIdle()
-	b := s.binding(s.cluster.st.View(), claimID{"acme", claim})
+	b := s.storedSliceBinding(s.cluster.st.View(), claimID{"acme", claim})
 	if b.State != state || !strings.Contains(b.Reason, reason) {
 		s.Fatalf("%s is %q (%s), want %q (%s)", claim, b.State, b.Reason, state, reason)
 	}
 	return b
 }
 
-var errRefused = errors.New("the worker restarts")
+var errChargeRefused = errors.New("the worker restarts")

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	pollInterval   = 10 * time.Second // GPUs are polled because a failed GPU may not send an event
-	maxFaultyPolls = 3                // consecutive polls with a fault after which a GPU is taken out of service
+	pollInterval                    = 10 * time.Second // GPUs are polled because a failed GPU may not send an event
+	maxConsecutivePollsWithGPUFault = 3                // consecutive polls with a fault after which a GPU is taken out of service
 )
 
 // reconcileGPUs polls the driver and creates or removes at most one MIG instance per GPU and round, until ctx
@@ -30,9 +30,9 @@ func (m *Manager) reconcileGPUs(ctx context.Context) {
 			continue
 		}
 		failures = 0
-		steps, wait := m.planSteps()
+		steps, wait := m.planMIGChanges()
 		if len(steps) == 0 {
-			m.sampleLoads(ctx)
+			m.sampleSliceUtilization(ctx)
 			select {
 			case <-m.wakeGPUPoller:
 			case <-time.After(wait):
@@ -41,7 +41,7 @@ func (m *Manager) reconcileGPUs(ctx context.Context) {
 		}
 		var running sync.WaitGroup
 		for _, s := range steps {
-			running.Go(func() { m.executeStep(ctx, s) })
+			running.Go(func() { m.applyMIGChange(ctx, s) })
 		}
 		running.Wait()
 	}
@@ -79,24 +79,24 @@ func (m *Manager) recordInventory(inv gpu.Inventory, err error) error {
 	m.driverErr = ""
 	if err != nil {
 		m.driverErr = "the GPU driver is not responding: " + err.Error()
-		if !m.hasPolled {
+		if !m.hasPolledDriver {
 			m.lastInventory, _ = m.advertisedInventory()
 		}
 	}
 	inventoryChanged := err == nil && !equalJSON(m.lastInventory, inv)
-	if !m.hasPolled || m.driverErr != previousErr || inventoryChanged {
+	if !m.hasPolledDriver || m.driverErr != previousErr || inventoryChanged {
 		defer m.notifyChanged()
 	}
-	m.hasPolled = true
+	m.hasPolledDriver = true
 	if err == nil {
 		m.lastInventory = inv
-		m.countFaults()
+		m.disableGPUsWithPersistentFaults()
 	}
 	return err
 }
 
-// countFaults takes GPUs with a persistent fault out of service. m.mu must be held.
-func (m *Manager) countFaults() {
+// disableGPUsWithPersistentFaults takes GPUs with a persistent fault out of service. m.mu must be held.
+func (m *Manager) disableGPUsWithPersistentFaults() {
 	gpus := map[string]bool{}
 	for _, c := range m.lastInventory.GPUs {
 		gpus[c.UUID] = true
@@ -113,7 +113,7 @@ func (m *Manager) countFaults() {
 			continue
 		}
 		m.consecutiveFaultsByGPU[uuid]++
-		if m.consecutiveFaultsByGPU[uuid] >= maxFaultyPolls {
+		if m.consecutiveFaultsByGPU[uuid] >= maxConsecutivePollsWithGPUFault {
 			m.failGPU(uuid, fault)
 		}
 	}

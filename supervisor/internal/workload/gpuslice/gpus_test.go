@@ -15,7 +15,7 @@ const smallMIGProfile, halfGPUMIGProfile = "1g.18gb", "3g.71gb"
 // instances returns the MIG instances of the node's only GPU.
 func (s *fixture) instances() []gpu.Instance {
 	s.Helper()
-	inv, err := s.sim.Inventory(s.Context())
+	inv, err := s.gpuSimulator.Inventory(s.Context())
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func (s *fixture) deleteClaim(claim string) {
 }
 
 func (s *fixture) gpuUUID() string {
-	inv, err := s.sim.Inventory(s.Context())
+	inv, err := s.gpuSimulator.Inventory(s.Context())
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -60,7 +60,7 @@ var reconcileCases = []struct {
 	{"partial instance is completed", func(s *fixture) {
 		s.deleteClaim("a")
 		s.waitIdle()
-		s.sim.FailNext(gputest.CreateCI, gpu.ErrTimeout)
+		s.gpuSimulator.FailNext(gputest.CreateCI, gpu.ErrTimeout)
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 		s.expectBinding("a", "bound", "")
 		time.Sleep(2 * time.Second)
@@ -70,18 +70,18 @@ var reconcileCases = []struct {
 		s.deleteClaim("a")
 		s.waitIdle()
 		for range 2 {
-			s.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
+			s.gpuSimulator.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
 		}
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 		time.Sleep(1500 * time.Millisecond)
 		s.expectBinding("a", "lost", "the placement is taken")
 		// The half-created MIG instance must be destroyed before a new one is created; make that fail once.
-		s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse)
+		s.gpuSimulator.FailNext(gputest.DestroyGI, gpu.ErrInUse)
 		time.Sleep(20 * time.Second)
 		s.expectOnlyInstance("a")
 	}},
 	{"partial instance without a claim is destroyed", func(s *fixture) {
-		s.sim.FailNext(gputest.DestroyGI, gpu.ErrTimeout)
+		s.gpuSimulator.FailNext(gputest.DestroyGI, gpu.ErrTimeout)
 		s.deleteClaim("a")
 		s.waitIdle()
 		if is := s.instances(); len(is) != 1 || is[0].UUID != "" {
@@ -100,8 +100,8 @@ var reconcileCases = []struct {
 	}},
 	{"foreign instance in the claim's placement is reported and kept", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
-		s.sim.RemoveUnused(s.gpuUUID())
-		foreign, err := s.sim.CreateForeign(got.Placement)
+		s.gpuSimulator.RemoveUnused(s.gpuUUID())
+		foreign, err := s.gpuSimulator.CreateForeign(got.Placement)
 		if err != nil {
 			s.Fatal(err)
 		}
@@ -117,7 +117,7 @@ var reconcileCases = []struct {
 	}},
 	{"destroyed instance is recreated after its server exits", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
-		s.sim.RemoveUnused(s.gpuUUID())
+		s.gpuSimulator.RemoveUnused(s.gpuUUID())
 		s.expectRevoked(got)
 		s.expectNoInstances()
 		got.Release(false)
@@ -126,15 +126,15 @@ var reconcileCases = []struct {
 	{"foreign instance occupies capacity", func(s *fixture) {
 		s.deleteClaim("a")
 		s.waitIdle()
-		inv, _ := s.sim.Inventory(s.Context())
+		inv, _ := s.gpuSimulator.Inventory(s.Context())
 		p := inv.GPUs[0].Profiles[4]
-		if _, err := s.sim.CreateForeign(gpu.SlicePlacement{GPU: s.gpuUUID(), ID: p.ID, Size: p.Size}); err != nil {
+		if _, err := s.gpuSimulator.CreateForeign(gpu.SlicePlacement{GPU: s.gpuUUID(), ID: p.ID, Size: p.Size}); err != nil {
 			s.Fatal(err)
 		}
 		s.waitIdle()
 		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallMIGProfile}))
 		s.expectBinding("a", "pending", "no GPU has room")
-		s.sim.RemoveUnused(s.gpuUUID())
+		s.gpuSimulator.RemoveUnused(s.gpuUUID())
 		s.expectOnlyInstance("a")
 	}},
 	{"profile change destroys the old instance first", func(s *fixture) {
@@ -161,7 +161,7 @@ var reconcileCases = []struct {
 		s.expectOnlyInstance("a")
 	}},
 	{"load of a used slice is reported", func(s *fixture) {
-		defer s.sim.Use(s.expectOnlyInstance("a").UUID, 1<<30)()
+		defer s.gpuSimulator.Use(s.expectOnlyInstance("a").UUID, 1<<30)()
 		time.Sleep(pollInterval)
 		s.waitIdle()
 		if l := s.Loads(); len(l) != 1 || l[0].Claim != "a" || l[0].MemoryBytes != 1<<30 {
@@ -172,14 +172,14 @@ var reconcileCases = []struct {
 		b := s.expectBinding("a", "ready", "")
 		s.stop()
 		s.deleteClaim("a")
-		s.sim.RemoveUnused(s.gpuUUID())
+		s.gpuSimulator.RemoveUnused(s.gpuUUID())
 		h := &reservation{claimID: claimID{"acme", "a"}, Placement: *b.Placement, Retired: true}
-		s.executeStep(s.Context(), gpuStep{reservation: h, fencingIndex: s.cluster.st.View().Index()})
+		s.applyMIGChange(s.Context(), migChange{reservation: h, fencingIndex: s.cluster.st.View().Index()})
 		s.expectNoInstances()
 		s.start()
 	}},
 	{"instance that is in use keeps its placement occupied", func(s *fixture) {
-		end := s.sim.Use(s.expectOnlyInstance("a").UUID, 1)
+		end := s.gpuSimulator.Use(s.expectOnlyInstance("a").UUID, 1)
 		s.deleteClaim("a")
 		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: "7g.141gb"}))
 		s.expectBinding("b", "pending", "no GPU has room")
@@ -195,12 +195,12 @@ var reconcileCases = []struct {
 	{"failed GPU stays out of service until a clean restart", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
 		time.Sleep(pollInterval / 2)
-		s.sim.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
+		s.gpuSimulator.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
 		s.expectRevoked(got)
 		b := s.expectBinding("a", "lost", "out of service (XID 79")
 		got.Release(false)
-		s.sim.Reboot() // The GPU works again.
-		s.sim.SetMIG(true)
+		s.gpuSimulator.Reboot() // The GPU works again.
+		s.gpuSimulator.SetMIG(true)
 		time.Sleep(time.Hour)
 		s.expectBinding("a", "lost", "out of service")
 		if len(s.charges) > 0 {
@@ -213,17 +213,17 @@ var reconcileCases = []struct {
 		}
 	}},
 	{"failed GPU stays out of service after a crash but not after a reboot", func(s *fixture) {
-		s.sim.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true})
+		s.gpuSimulator.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true})
 		s.expectBinding("a", "lost", "out of service")
 		s.crash(func() {})
 		s.expectBinding("a", "lost", "out of service")
-		s.crash(func() { s.sim.Reboot(); s.sim.SetMIG(true) })
+		s.crash(func() { s.gpuSimulator.Reboot(); s.gpuSimulator.SetMIG(true) })
 		s.expectOnlyInstance("a")
 	}},
 	{"driver outage keeps servers running and is not charged", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
 		for range 10 { // The backoff grows from 1 s to 5 min.
-			s.sim.FailNext(gputest.List, gpu.ErrTimeout)
+			s.gpuSimulator.FailNext(gputest.List, gpu.ErrTimeout)
 		}
 		time.Sleep(15 * time.Minute)
 		if got.isRevoked() {
@@ -240,7 +240,7 @@ var reconcileCases = []struct {
 		s.expectBinding("b", "pending", "")
 		s.deleteClaim("a")
 		s.expectNoInstances()
-		if err := s.sim.SetMIG(false); err != nil {
+		if err := s.gpuSimulator.SetMIG(false); err != nil {
 			s.Fatal(err)
 		}
 		time.Sleep(pollInterval)
@@ -249,7 +249,7 @@ var reconcileCases = []struct {
 		if got.UUID != s.gpuUUID() || len(got.Devices) != 4 {
 			s.Errorf("lent %+v", got)
 		}
-		if err := s.sim.SetMIG(true); err != nil {
+		if err := s.gpuSimulator.SetMIG(true); err != nil {
 			s.Fatal(err)
 		}
 		time.Sleep(pollInterval)
@@ -265,8 +265,8 @@ var reconcileCases = []struct {
 	}},
 	{"GPU failure without an event is found by polling", func(s *fixture) {
 		got := s.mustAcquire("a", "tiny")
-		s.sim.FailGPU(s.gpuUUID(), "not responding")
-		time.Sleep(pollInterval + maxFaultyPolls*time.Second)
+		s.gpuSimulator.FailGPU(s.gpuUUID(), "not responding")
+		time.Sleep(pollInterval + maxConsecutivePollsWithGPUFault*time.Second)
 		s.expectRevoked(got)
 		s.expectBinding("a", "lost", "not responding")
 	}},
@@ -274,10 +274,10 @@ var reconcileCases = []struct {
 		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: halfGPUMIGProfile}))
 		a, b := s.expectBinding("a", "ready", ""), s.expectBinding("b", "ready", "")
 		s.stop()
-		s.sim.Reboot()
+		s.gpuSimulator.Reboot()
 		s.start()
 		s.expectBinding("a", "lost", "bulkhead gpu prepare")
-		if err := s.sim.SetMIG(true); err != nil {
+		if err := s.gpuSimulator.SetMIG(true); err != nil {
 			s.Fatal(err)
 		}
 		time.Sleep(pollInterval)
@@ -295,7 +295,7 @@ var reconcileCases = []struct {
 	}},
 }
 
-func TestReconcileBringsGPUToDesiredState(t *testing.T) {
+func TestMIGInstancesAreCreatedAndRemovedToMatchRequestedGPUSlices(t *testing.T) {
 	for _, test := range reconcileCases {
 		t.Run(test.name, func(t *testing.T) {
 			withFixture(t, func(s *fixture) {

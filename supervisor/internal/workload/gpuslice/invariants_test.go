@@ -12,14 +12,14 @@ import (
 )
 
 // stopFaults ends all injected faults and waits for longer than the Manager's longest backoff.
-func (w *crashEnv) stopFaults() {
+func (w *crashTestEnv) stopFaults() {
 	w.scheduleKill(0, false)
 	w.servers.Wait()
 	w.mu.Lock()
 	w.rejectCharges = false
 	w.mu.Unlock()
-	for uuid, at := range w.foreignInstances {
-		if err := w.sim.Remove(context.Background(), at, uuid, w.cluster.st.View().Index()); err != nil && !errors.Is(err, gpu.ErrStale) {
+	for uuid, at := range w.otherProgramsMIGInstances {
+		if err := w.gpuSimulator.Remove(context.Background(), at, uuid, w.cluster.st.View().Index()); err != nil && !errors.Is(err, gpu.ErrStale) {
 			w.reportViolation("%v", err) // ErrStale means that the instance has already been destroyed.
 		}
 	}
@@ -28,8 +28,8 @@ func (w *crashEnv) stopFaults() {
 
 // checkConverged checks that each claim has its slice or a valid reason not to, and that the GPU
 // has no other instances.
-func (w *crashEnv) checkConverged() {
-	inv, err := w.sim.Inventory(context.Background())
+func (w *crashTestEnv) checkConverged() {
+	inv, err := w.gpuSimulator.Inventory(context.Background())
 	if err != nil {
 		w.reportViolation("%v", err)
 		return
@@ -37,7 +37,7 @@ func (w *crashEnv) checkConverged() {
 	inv.Host = w.cfg.Host
 	view, want := w.cluster.st.View(), 0
 	for _, o := range view.Objects(manifest.KindSliceClaim) {
-		b := w.binding(view, claimID{o.Tenant, o.Name})
+		b := w.storedSliceBinding(view, claimID{o.Tenant, o.Name})
 		_, fits := gpu.TryFit(inv, view.GPUAllocations("n1"), state.ClaimRequest(o))
 		switch {
 		case b.State == "ready" && b.Placement.GPU != "":
@@ -48,7 +48,7 @@ func (w *crashEnv) checkConverged() {
 			if !found {
 				w.reportViolation("%s is ready, and has no instance", o.Name)
 			}
-		case b.State == "ready", b.Reason == reasonRelinquished, b.State == "pending" && !fits:
+		case b.State == "ready", b.Reason == reasonSliceReleasedByModel, b.State == "pending" && !fits:
 		default:
 			w.reportViolation("%s is %q: %s", o.Name, b.State, b.Reason)
 		}
@@ -60,7 +60,7 @@ func (w *crashEnv) checkConverged() {
 
 // checkCharges checks that no placement is charged to two claims at once, and that no charged
 // interval spans a supervisor crash.
-func (w *crashEnv) checkCharges() {
+func (w *crashTestEnv) checkCharges() {
 	w.mu.Lock()
 	places, deaths := w.placements, w.crashTimes
 	var all []recordedCharge

@@ -24,8 +24,8 @@ func (m *Manager) Loads() []Load {
 	return m.sliceUtilization
 }
 
-// sampleLoads asks the driver for the load of all slices that are ready.
-func (m *Manager) sampleLoads(ctx context.Context) {
+// sampleSliceUtilization asks the driver for the load of all slices that are ready.
+func (m *Manager) sampleSliceUtilization(ctx context.Context) {
 	held := map[string]claimID{}
 	m.mu.Lock()
 	for _, r := range m.reservations {

@@ -50,26 +50,26 @@ type Config struct {
 type Manager struct {
 	cfg Config
 	// Number of times that the node has acquired its lease, the permission to serve tenants.
-	leaseCount      atomic.Uint64
-	currentLeaseNum atomic.Uint64 // value of leaseCount when the node acquired its current lease; 0 while it has none
-	wakeBindLoop    chan struct{} // wakes bindLoop
-	wakeGPUPoller   chan struct{} // wakes reconcileGPUs
-	wakeMeterLoop   chan struct{} // wakes meterLoop
+	nodeLeaseAcquisitions   atomic.Uint64
+	currentLeaseNum         atomic.Uint64 // value of nodeLeaseAcquisitions when the node acquired its current lease; 0 while it has none
+	wakeAllocationPublisher chan struct{} // wakes publishSliceAllocationsLoop
+	wakeGPUPoller           chan struct{} // wakes reconcileGPUs
+	wakeMeterLoop           chan struct{} // wakes usageMeteringLoop
 
 	// mu protects the following fields. It is never held during a call of Cluster.Propose, the
 	// Driver or Charge.
-	mu               sync.Mutex
-	closed           bool
-	changed          chan struct{} // closed and replaced at each change
-	changedSinceBind bool          // the slices have changed since the last call of proposeBindings began
-	// True if the running proposeBindings call must retry the claims for which no slice was free before.
+	mu                            sync.Mutex
+	closed                        bool
+	changed                       chan struct{} // closed and replaced at each change
+	slicesChangedSinceLastPublish bool          // the slices have changed since the last call of publishSliceAllocations began
+	// True if the running publishSliceAllocations call must retry the claims for which no slice was free before.
 	retryUnschedulableClaims bool
-	syncedIndex              uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
+	syncedRaftIndex          uint64           // index of the cluster state that reservations reflect; 0 forces a new sync
 	reservations             []*reservation   // each claim has at most one reservation that is not retired
 	relinquishedClaims       map[claimID]bool // claims whose models have released their slices, until the next Acquire
 	meters                   map[claimID]*usageMeter
 	lastInventory            gpu.Inventory     // result of the last successful poll, without Host
-	hasPolled                bool              // the driver has been polled at least once, or there is no driver
+	hasPolledDriver          bool              // the driver has been polled at least once, or there is no driver
 	sliceUtilization         []Load            // latest GPU utilization of each slice; replaced as a whole, never modified
 	driverErr                string            // error message of the last poll; empty if it succeeded
 	consecutiveFaultsByGPU   map[string]int    // consecutive polls that found a fault, by GPU UUID
@@ -92,16 +92,16 @@ func Open(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("create slice state directory: %w", err)
 	}
 	m := &Manager{
-		cfg:                    cfg,
-		wakeBindLoop:           make(chan struct{}, 1),
-		wakeGPUPoller:          make(chan struct{}, 1),
-		wakeMeterLoop:          make(chan struct{}, 1),
-		changed:                make(chan struct{}),
-		relinquishedClaims:     map[claimID]bool{},
-		meters:                 map[claimID]*usageMeter{},
-		hasPolled:              cfg.Driver == nil,
-		consecutiveFaultsByGPU: map[string]int{},
-		failedGPUs:             map[string]string{},
+		cfg:                     cfg,
+		wakeAllocationPublisher: make(chan struct{}, 1),
+		wakeGPUPoller:           make(chan struct{}, 1),
+		wakeMeterLoop:           make(chan struct{}, 1),
+		changed:                 make(chan struct{}),
+		relinquishedClaims:      map[claimID]bool{},
+		meters:                  map[claimID]*usageMeter{},
+		hasPolledDriver:         cfg.Driver == nil,
+		consecutiveFaultsByGPU:  map[string]int{},
+		failedGPUs:              map[string]string{},
 	}
 	m.SetServing(true)
 	return m, m.loadState()
@@ -115,16 +115,16 @@ func (m *Manager) SetServing(on bool) {
 		m.currentLeaseNum.Store(0)
 		return
 	}
-	m.currentLeaseNum.Store(m.leaseCount.Add(1))
-	wake(m.wakeBindLoop)
+	m.currentLeaseNum.Store(m.nodeLeaseAcquisitions.Add(1))
+	wake(m.wakeAllocationPublisher)
 }
 
 // Run manages the slices until ctx ends, and then revokes them from their servers. The MIG
 // instances are kept for the next start. Run may be called only once.
 func (m *Manager) Run(ctx context.Context) {
 	var parts sync.WaitGroup
-	parts.Go(func() { m.bindLoop(ctx) })
-	parts.Go(func() { m.meterLoop(ctx) })
+	parts.Go(func() { m.publishSliceAllocationsLoop(ctx) })
+	parts.Go(func() { m.usageMeteringLoop(ctx) })
 	if m.cfg.Driver != nil {
 		parts.Go(func() { m.reconcileGPUs(ctx) })
 		parts.Go(func() { m.watchGPUEvents(ctx) })
@@ -150,10 +150,10 @@ func (m *Manager) close() {
 
 // notifyChanged wakes the loops and all callers that wait for a change. m.mu must be held.
 func (m *Manager) notifyChanged() {
-	m.changedSinceBind = true
+	m.slicesChangedSinceLastPublish = true
 	close(m.changed)
 	m.changed = make(chan struct{})
-	wake(m.wakeBindLoop)
+	wake(m.wakeAllocationPublisher)
 	wake(m.wakeGPUPoller)
 }
 

@@ -23,7 +23,7 @@ func TestGPUSliceServesOneModelServerAndIsRevokedWhenItsClaimIsDeleted(t *testin
 			t.Errorf("lent twice: %v", err)
 		}
 		got.Release(true)
-		s.expectBinding("a", "pending", reasonRelinquished)
+		s.expectBinding("a", "pending", reasonSliceReleasedByModel)
 		got = s.mustAcquire("a", "other")
 		s.expectBinding("a", "ready", "")
 		s.propose(&command.SetSuspended{Tenant: "acme", Suspended: true})
@@ -114,9 +114,9 @@ func TestNodeWithoutClusterLeaseNeitherAllocatesNorBillsGPUSlices(t *testing.T) 
 	})
 }
 
-func TestRejectedChargesAreRetriedAfterRestart(t *testing.T) {
+func TestFailedBillingOfGPUTimeIsRetriedAfterRestart(t *testing.T) {
 	withFixture(t, func(s *fixture) {
-		s.setChargeError(errRefused)
+		s.setChargeError(errChargeRefused)
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
 		time.Sleep(3 * time.Minute)
 		s.stop()

@@ -41,7 +41,7 @@ type reservation struct {
 
 	mayHaveMIGInstance bool // a MIG instance may exist, so the reservation is in the saved state
 	ready              bool
-	lostReason         string    // why the slice has become unusable, such as a GPU fault
+	unusableReason     string    // why the slice has become unusable, such as a GPU fault
 	profile            string    // name under which the slice is priced; see control.SliceUsage
 	deviceFiles        []string  // device files; see Slice.Devices
 	sliceInUse         *Slice    // the slice while it is lent to a server; otherwise nil
@@ -49,8 +49,8 @@ type reservation struct {
 	retryAt            time.Time // earliest time of the next attempt
 }
 
-// ownsInstance reports whether in, an instance on r's GPU, is the one that was created for r.
-func (r *reservation) ownsInstance(in gpu.Instance) bool {
+// ownsMIGInstance reports whether in, an instance on r's GPU, is the one that was created for r.
+func (r *reservation) ownsMIGInstance(in gpu.Instance) bool {
 	return r.mayHaveMIGInstance && r.samePlacement(in) && (in.UUID == r.UUID || in.UUID == "" || r.UUID == "")
 }
 
@@ -72,7 +72,7 @@ func (m *Manager) reservationFor(id claimID) *reservation {
 // bindingState returns the status of r's GPU slice and its explanation, to be published in the cluster state. m.mu
 // must be held.
 func (m *Manager) bindingState(r *reservation) (state, reason string) {
-	reason = r.lostReason
+	reason = r.unusableReason
 	if reason == "" && r.Placement.GPU != "" {
 		reason = m.driverErr
 	}
@@ -101,8 +101,8 @@ func (m *Manager) revoke(r *reservation) {
 // markLost takes a slice out of use until its GPU recovers. Its time is charged only up to the
 // last moment at which it was healthy. m.mu must be held.
 func (m *Manager) markLost(r *reservation, reason string) {
-	if r.lostReason != reason {
-		r.lostReason = reason
+	if r.unusableReason != reason {
+		r.unusableReason = reason
 		m.revoke(r)
 	}
 }
@@ -120,7 +120,7 @@ func (m *Manager) retire(r *reservation) {
 func (m *Manager) removeIfDone(r *reservation) {
 	if r.Retired && r.sliceInUse == nil && (!r.mayHaveMIGInstance || m.cfg.Driver == nil) {
 		m.reservations = slices.DeleteFunc(slices.Clone(m.reservations), func(o *reservation) bool { return o == r })
-		m.syncedIndex = 0
+		m.syncedRaftIndex = 0
 		m.notifyChanged()
 	}
 }

@@ -51,7 +51,7 @@ func (m *Manager) tryAcquire(id claimID, model string) (*Slice, <-chan struct{},
 	defer m.mu.Unlock()
 	if m.relinquishedClaims[id] {
 		delete(m.relinquishedClaims, id)
-		m.syncedIndex = 0
+		m.syncedRaftIndex = 0
 		m.trySaveState()
 		m.notifyChanged()
 	}
@@ -84,14 +84,14 @@ func (m *Manager) unavailableReason(id claimID) string {
 	if m.closed {
 		return "the node is stopping"
 	}
-	if reason := m.ineligibleReason(view, id); reason != "" {
+	if reason := m.claimIneligibleReason(view, id); reason != "" {
 		return reason
 	}
 	if r := m.reservationFor(id); r != nil {
 		_, reason := m.bindingState(r)
 		return reason
 	}
-	if b := m.binding(view, id); isUnschedulable(b) {
+	if b := m.storedSliceBinding(view, id); isUnschedulable(b) {
 		return b.Reason
 	}
 	return ""

@@ -16,20 +16,20 @@ import (
 	"go.uber.org/zap"
 )
 
-// gpuStep is one change to a GPU: the creation or removal of a reservation's MIG instance.
-type gpuStep struct {
+// migChange is one change to a GPU: the creation or removal of a reservation's MIG instance.
+type migChange struct {
 	*reservation
 	instanceToRemove *gpu.Instance // instance to remove; nil creates one
 	fencingIndex     uint64        // index of the cluster state, with which the driver rejects stale requests
 }
 
-// planSteps compares the GPUs with the reservations. It returns at most one step per GPU, for the
+// planMIGChanges compares the GPUs with the reservations. It returns at most one step per GPU, for the
 // oldest reservation that needs one, and the time until the next poll is due.
-func (m *Manager) planSteps() (steps []gpuStep, wait time.Duration) {
+func (m *Manager) planMIGChanges() (steps []migChange, wait time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	wait = pollInterval
-	if m.syncedIndex == 0 || m.currentLeaseNum.Load() == 0 {
+	if m.syncedRaftIndex == 0 || m.currentLeaseNum.Load() == 0 {
 		return nil, wait // Change nothing, because the node does not know yet which MIG instances it should have.
 	}
 	for gpuID := range m.consecutiveFaultsByGPU {
@@ -47,7 +47,7 @@ func (m *Manager) planSteps() (steps []gpuStep, wait time.Duration) {
 			wait = min(wait, left)
 			continue
 		}
-		if s := m.nextStep(r); s != nil {
+		if s := m.nextMIGChange(r); s != nil {
 			s.fencingIndex = fence
 			steps = append(steps, *s)
 			busy[r.Placement.GPU] = true
@@ -56,9 +56,9 @@ func (m *Manager) planSteps() (steps []gpuStep, wait time.Duration) {
 	return steps, wait
 }
 
-// nextStep returns the next step for a reservation on a GPU, or nil if it needs none now. It also
+// nextMIGChange returns the next step for a reservation on a GPU, or nil if it needs none now. It also
 // marks the slice as ready or lost. m.mu must be held.
-func (m *Manager) nextStep(r *reservation) *gpuStep {
+func (m *Manager) nextMIGChange(r *reservation) *migChange {
 	c := m.device(r.Placement.GPU)
 	switch {
 	case m.failedGPUs[c.UUID] != "" && !r.Retired:
@@ -66,7 +66,7 @@ func (m *Manager) nextStep(r *reservation) *gpuStep {
 	case c.Fault != "" || m.failedGPUs[c.UUID] != "":
 		return nil
 	case r.Retired:
-		return m.teardownStep(c, r)
+		return m.nextMIGTeardownChange(c, r)
 	case c.MIG && r.Placement.Size == 0:
 		m.markLost(r, "GPU "+c.UUID+" is in MIG mode, but the claim needs the whole GPU")
 	case !c.MIG && r.Placement.Size > 0:
@@ -75,19 +75,19 @@ func (m *Manager) nextStep(r *reservation) *gpuStep {
 		r.profile = c.Model
 		m.markHealthy(r, c.UUID, devices.GPUFiles(c.Minor))
 	default:
-		return m.setupStep(c, r)
+		return m.nextMIGSetupChange(c, r)
 	}
 	return nil
 }
 
-// teardownStep returns the step that removes a retired reservation's MIG instance, and removes the
+// nextMIGTeardownChange returns the step that removes a retired reservation's MIG instance, and removes the
 // reservation once the instance is gone. Foreign instances are left alone. m.mu must be held.
-func (m *Manager) teardownStep(c gpu.Device, r *reservation) *gpuStep {
+func (m *Manager) nextMIGTeardownChange(c gpu.Device, r *reservation) *migChange {
 	if r.sliceInUse != nil {
 		return nil // Wait for the server to exit.
 	}
-	if i := slices.IndexFunc(c.Instances, r.ownsInstance); i >= 0 {
-		return &gpuStep{reservation: r, instanceToRemove: &c.Instances[i]}
+	if i := slices.IndexFunc(c.Instances, r.ownsMIGInstance); i >= 0 {
+		return &migChange{reservation: r, instanceToRemove: &c.Instances[i]}
 	}
 	r.mayHaveMIGInstance = false
 	m.removeIfDone(r)
@@ -95,8 +95,8 @@ func (m *Manager) teardownStep(c gpu.Device, r *reservation) *gpuStep {
 	return nil
 }
 
-// setupStep returns the next step toward a working MIG instance for r, or nil. m.mu must be held.
-func (m *Manager) setupStep(c gpu.Device, r *reservation) *gpuStep {
+// nextMIGSetupChange returns the next step toward a working MIG instance for r, or nil. m.mu must be held.
+func (m *Manager) nextMIGSetupChange(c gpu.Device, r *reservation) *migChange {
 	i := slices.IndexFunc(c.Instances, r.samePlacement)
 	switch {
 	case r.ready && (i < 0 || c.Instances[i].UUID != r.UUID):
@@ -106,15 +106,15 @@ func (m *Manager) setupStep(c gpu.Device, r *reservation) *gpuStep {
 	case r.sliceInUse != nil && r.sliceInUse.isRevoked():
 		return nil // Wait for the server to exit.
 	case i < 0:
-		return &gpuStep{reservation: r}
-	case !r.ownsInstance(c.Instances[i]) && m.ownsInstance(c.UUID, c.Instances[i]):
+		return &migChange{reservation: r}
+	case !r.ownsMIGInstance(c.Instances[i]) && m.ownsMIGInstance(c.UUID, c.Instances[i]):
 		return nil // The instance belongs to a retired reservation and is being removed.
-	case !r.ownsInstance(c.Instances[i]):
+	case !r.ownsMIGInstance(c.Instances[i]):
 		m.markLost(r, "a MIG instance of another program occupies its placement; remove it, or delete the claim and create it again")
 	case c.Instances[i].UUID == "" && r.failures >= 2: // An instance without a UUID is only partly created.
-		return &gpuStep{reservation: r, instanceToRemove: &c.Instances[i]}
+		return &migChange{reservation: r, instanceToRemove: &c.Instances[i]}
 	case c.Instances[i].UUID == "":
-		return &gpuStep{reservation: r}
+		return &migChange{reservation: r}
 	default:
 		m.markHealthy(r, c.Instances[i].UUID, c.Instances[i].Devices)
 	}
@@ -128,7 +128,7 @@ func (m *Manager) markHealthy(r *reservation, uuid string, devices []string) {
 			return // Wait for the server whose slice was revoked to exit.
 		}
 		r.ready = true
-		r.lostReason, r.failures = "", 0
+		r.unusableReason, r.failures = "", 0
 		r.UUID, r.deviceFiles = uuid, devices
 		m.trySaveState()
 		m.notifyChanged()
@@ -136,8 +136,8 @@ func (m *Manager) markHealthy(r *reservation, uuid string, devices []string) {
 	m.recordReservationUsage(r, m.now())
 }
 
-// executeStep runs a step on the driver. The next poll observes its result.
-func (m *Manager) executeStep(ctx context.Context, s gpuStep) {
+// applyMIGChange runs a step on the driver. The next poll observes its result.
+func (m *Manager) applyMIGChange(ctx context.Context, s migChange) {
 	create, err := m.persistPendingInstanceCreation(s)
 	switch {
 	case err != nil:
@@ -168,7 +168,7 @@ func (m *Manager) executeStep(ctx context.Context, s gpuStep) {
 // persistPendingInstanceCreation records on disk that the step s is about to create a MIG instance,
 // so that the instance is recognized after a crash. create is false if s removes an instance,
 // or if its reservation has been retired in the meantime.
-func (m *Manager) persistPendingInstanceCreation(s gpuStep) (create bool, err error) {
+func (m *Manager) persistPendingInstanceCreation(s migChange) (create bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if s.instanceToRemove != nil || s.Retired {

@@ -123,8 +123,8 @@ func findProgram(program string, engineDirs []string) (path string, read []strin
 	return path, read, nil
 }
 
-// maxThreads bounds the processes and threads of one model server.
-const maxThreads = 4096
+// maxModelServerThreads bounds the processes and threads of one model server.
+const maxModelServerThreads = 4096
 
 // start starts a process in its sandbox. Its output goes to s.output.
 func (s *server) start(ctx context.Context, p desiredServerConfig) (*spawn.Process, error) {
@@ -136,7 +136,7 @@ func (s *server) start(ctx context.Context, p desiredServerConfig) (*spawn.Proce
 	spec := spawn.ServerSpec{
 		Tenant: s.id.Tenant, Slot: p.tenantUIDOffset, Name: s.id.Model, Argv: argv, Env: env, Read: read,
 		Devices: s.slice.Devices, Port: p.spec.Port,
-		Limits: spawn.Limits{MemoryBytes: j.placement.MemoryBytes, CPUPercent: j.placement.CPUMilli / 10, Pids: maxThreads},
+		Limits: spawn.Limits{MemoryBytes: j.placement.MemoryBytes, CPUPercent: j.placement.CPUMilli / 10, Pids: maxModelServerThreads},
 	}
 	if p.spec.Weights != "" {
 		uid := s.manager.cfg.Spawner.ServerUID(p.tenantUIDOffset)

@@ -14,11 +14,11 @@ const (
 	startupProbeInterval = 25 * time.Millisecond // time between probes of a server that is starting
 	// Delay before a model server is started again after its GPU slice or weight files were unavailable. A request
 	// ends the delay early.
-	dependencyRetryDelay         = 30 * time.Second
-	drainPollInterval            = 50 * time.Millisecond // time between checks for running requests while draining
-	stopGrace                    = 10 * time.Second      // time between SIGTERM and killing the sandbox
-	maxProbeFailureTimeWhileBusy = 10 * time.Minute      // how long a server with running requests may fail its probes
-	minWeightsLoadBytesPerSecond = 100 << 20             // slowest expected loading rate of weights, in bytes per second
+	missingSliceOrWeightsRetryDelay = 30 * time.Second
+	drainPollInterval               = 50 * time.Millisecond // time between checks for running requests while draining
+	serverStopGracePeriod           = 10 * time.Second      // time between SIGTERM and killing the sandbox
+	maxProbeFailureTimeWhileBusy    = 10 * time.Minute      // how long a server with running requests may fail its probes
+	minWeightsLoadBytesPerSecond    = 100 << 20             // slowest expected loading rate of weights, in bytes per second
 )
 
 // run starts a process whenever one is needed, until ctx ends.
@@ -70,15 +70,15 @@ func (s *server) waitUntilNeeded(ctx context.Context) bool {
 func (s *server) nextAction() (start bool, due time.Duration, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.setClaim(s.desired.spec.Claim)
+	s.switchGPUSliceClaim(s.desired.spec.Claim)
 	_, release := s.desired.spec.IdleTimes()
 	switch {
 	case !s.inCrashLoop && (s.waitingRequests > 0 || s.desired.spec.MinReady > 0):
 		return true, max(time.Until(s.retryAt), 0), s.changed
-	case !s.sliceRelinquished && release > 0:
+	case !s.gpuReservationReleased && release > 0:
 		return false, max(time.Until(s.lastUsed.Add(release)), 0), s.changed
 	}
-	return false, idleWaitTimeout, s.changed
+	return false, fallbackWakeupInterval, s.changed
 }
 
 // releaseSlice releases the server's slice, if it has one; see gpuslice.Slice.Release for relinquish.
@@ -88,12 +88,12 @@ func (s *server) releaseSlice(relinquish bool) {
 	} else if relinquish {
 		s.manager.cfg.Slices.Relinquish(s.id.Tenant, s.claimName)
 	}
-	s.slice, s.sliceRelinquished = nil, relinquish
+	s.slice, s.gpuReservationReleased = nil, relinquish
 }
 
-// setClaim makes the server take its GPU slice from the named SliceClaim, and releases the slice that it got
+// switchGPUSliceClaim makes the server take its GPU slice from the named SliceClaim, and releases the slice that it got
 // from the previous one.
-func (s *server) setClaim(claim string) {
+func (s *server) switchGPUSliceClaim(claim string) {
 	if s.claimName != claim {
 		s.releaseSlice(false)
 		s.claimName = claim
@@ -104,9 +104,9 @@ func (s *server) setClaim(claim string) {
 // ready and why it stopped.
 func (s *server) runProcess(ctx context.Context, p desiredServerConfig) (uptime time.Duration, err error) {
 	s.setState(Starting, "", nil)
-	s.setClaim(p.spec.Claim)
+	s.switchGPUSliceClaim(p.spec.Claim)
 	if s.slice == nil {
-		s.sliceRelinquished = false
+		s.gpuReservationReleased = false
 		if s.slice, err = s.manager.cfg.Slices.Acquire(ctx, s.id.Tenant, p.spec.Claim, s.id.Model); err != nil {
 			return 0, err
 		}
@@ -140,7 +140,7 @@ func (s *server) runProcess(ctx context.Context, p desiredServerConfig) (uptime 
 	if isGracefulStop(err) {
 		s.drain(process)
 	}
-	s.manager.cfg.Spawner.StopServer(process, stopGrace)
+	s.manager.cfg.Spawner.StopServer(process, serverStopGracePeriod)
 	<-process.Done()
 	s.closeConns()
 	return uptime, err
@@ -255,7 +255,7 @@ func (s *server) recordExit(uptime time.Duration, err error) {
 		return
 	}
 	s.mu.Lock()
-	now, pause := time.Now(), dependencyRetryDelay
+	now, pause := time.Now(), missingSliceOrWeightsRetryDelay
 	s.startErr = bulkhead.AsError(err)
 	s.missingSliceOrWeights = s.startErr.Kind == bulkhead.Unavailable
 	if !s.missingSliceOrWeights {

@@ -56,10 +56,10 @@ type Manager struct {
 	cfg        Config
 	goroutines sync.WaitGroup // goroutines of all servers
 
-	mu          sync.Mutex
-	servers     map[modelID]*server
-	syncedIndex uint64 // index of the cluster state that servers reflects
-	closed      bool
+	mu              sync.Mutex
+	servers         map[modelID]*server
+	syncedRaftIndex uint64 // index of the cluster state that servers reflects
+	closed          bool
 }
 
 // modelID names a hosted model.
@@ -79,10 +79,10 @@ func (m *Manager) Sync() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	view := m.cfg.State() // Read it under the lock, so that an older view cannot be applied later.
-	if m.closed || m.syncedIndex == view.Index() {
+	if m.closed || m.syncedRaftIndex == view.Index() {
 		return
 	}
-	m.syncedIndex = view.Index()
+	m.syncedRaftIndex = view.Index()
 
 	plans := map[modelID]desiredServerConfig{}
 	for _, o := range view.Objects(manifest.KindModel) {

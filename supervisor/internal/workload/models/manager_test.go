@@ -209,7 +209,7 @@ func (n *node) requestCompletion(tenant bulkhead.TenantID, prompt string) (strin
 		}
 		defer f.Close()
 		conn, err := net.FileConn(f)
-		return &shutdownConn{conn}, err
+		return &shutdownOnCloseConn{conn}, err
 	}}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://m/v1/completions", strings.NewReader(prompt))
 	if err != nil {
@@ -224,11 +224,11 @@ func (n *node) requestCompletion(tenant bulkhead.TenantID, prompt string) (strin
 	return string(b), err
 }
 
-// shutdownConn shuts the socket down before closing it, as workers do, because the Manager holds a
+// shutdownOnCloseConn shuts the socket down before closing it, as workers do, because the Manager holds a
 // duplicate of it.
-type shutdownConn struct{ net.Conn }
+type shutdownOnCloseConn struct{ net.Conn }
 
-func (c *shutdownConn) Close() error {
+func (c *shutdownOnCloseConn) Close() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		half.CloseWrite()
 	}
@@ -312,7 +312,7 @@ func TestConcurrentSyncDoesNotApplyOlderState(t *testing.T) {
 	}
 }
 
-func TestCloseReleasesTrackedConnections(t *testing.T) {
+func TestClosingModelManagerClosesSocketsOfRunningRequests(t *testing.T) {
 	n := newNode(t, models.Config{DrainTimeout: time.Millisecond})
 	n.applyModel("acme", func(m *manifest.Model) {
 		m.Port, m.Command = 8000, []string{filepath.Join(testBinariesDir, "server"), "8000"}
@@ -401,7 +401,7 @@ func TestModelChangeDrainsRunningRequests(t *testing.T) {
 }
 
 // A model server that hangs on inference requests must be restarted, although its health endpoint still responds.
-func TestHungServerIsReplaced(t *testing.T) {
+func TestHungModelServerIsRestarted(t *testing.T) {
 	n := newNode(t, models.Config{ProbeInterval: 10 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond})
 	n.applyModel("acme", func(m *manifest.Model) { m.MinReady = 1 })
 	n.waitForState("acme", models.Ready)
@@ -446,7 +446,7 @@ func TestCrashLoopStopsRestartsUntilModelChanges(t *testing.T) {
 }
 
 // Clients get an error code, and the model's status has the reason.
-func TestStartFailuresReportCodeAndReason(t *testing.T) {
+func TestModelServerStartFailureGivesClientErrorCodeAndStatusReason(t *testing.T) {
 	n := newNode(t, models.Config{StartTimeout: time.Second})
 	refused := func(want bulkhead.Code) {
 		t.Helper()

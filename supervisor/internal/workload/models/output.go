@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// maxOutputBytes is how many bytes of a server's output are kept.
-const maxOutputBytes = 64 << 10
+// maxRetainedServerOutputBytes is how many bytes of a server's output are kept.
+const maxRetainedServerOutputBytes = 64 << 10
 
 // outputBuffer keeps the most recent output of a server. It is safe for concurrent use.
 type outputBuffer struct {
@@ -22,19 +22,19 @@ func (o *outputBuffer) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.text = append(o.text, p...)
-	if len(o.text) > 2*maxOutputBytes { // Trimming only at twice the limit avoids a copy on most writes.
-		o.text = append([]byte(nil), o.text[len(o.text)-maxOutputBytes:]...)
+	if len(o.text) > 2*maxRetainedServerOutputBytes { // Trimming only at twice the limit avoids a copy on most writes.
+		o.text = append([]byte(nil), o.text[len(o.text)-maxRetainedServerOutputBytes:]...)
 	}
 	return len(p), nil
 }
 
-// tail returns at most the last maxOutputBytes bytes, starting at a line boundary if there is one.
+// tail returns at most the last maxRetainedServerOutputBytes bytes, starting at a line boundary if there is one.
 func (o *outputBuffer) tail() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.text) <= maxOutputBytes {
+	if len(o.text) <= maxRetainedServerOutputBytes {
 		return string(o.text)
 	}
-	text := o.text[len(o.text)-maxOutputBytes:]
+	text := o.text[len(o.text)-maxRetainedServerOutputBytes:]
 	return string(text[bytes.IndexByte(text, '\n')+1:])
 }

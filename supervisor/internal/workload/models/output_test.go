@@ -19,7 +19,7 @@ func TestExcessiveServerLogOutputIsThrottledAndBounded(t *testing.T) {
 		if took := time.Since(start); took < 100*time.Millisecond {
 			t.Errorf("6 MiB were taken in %s", took)
 		}
-		if tail := o.tail(); len(tail) > maxOutputBytes || tail[:6] != "flood\n" || cap(o.text) > 4*maxOutputBytes {
+		if tail := o.tail(); len(tail) > maxRetainedServerOutputBytes || tail[:6] != "flood\n" || cap(o.text) > 4*maxRetainedServerOutputBytes {
 			t.Errorf("kept %d bytes in %d, from %q", len(tail), cap(o.text), tail[:6])
 		}
 	})

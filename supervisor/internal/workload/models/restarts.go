@@ -7,7 +7,7 @@ const (
 	minBackoff           = time.Second
 	maxBackoff           = 5 * time.Minute
 	uptimeToResetBackoff = 10 * time.Minute // a server that was ready this long resets the backoff
-	maxCrashes           = 5                // after this many failures within uptimeToResetBackoff, restarts stop until the Model changes
+	crashLoopThreshold   = 5                // after this many failures within uptimeToResetBackoff, restarts stop until the Model changes
 )
 
 // restartPolicy computes the backoff after a model's server has failed.
@@ -25,8 +25,8 @@ func (r *restartPolicy) recordFailure(now time.Time, uptime time.Duration) (paus
 	pause = min(minBackoff<<min(r.consecutiveFailures, 16), maxBackoff)
 	r.consecutiveFailures++
 	r.recentFailures = append(r.recentFailures, now)
-	if len(r.recentFailures) > maxCrashes {
+	if len(r.recentFailures) > crashLoopThreshold {
 		r.recentFailures = r.recentFailures[1:]
 	}
-	return pause, len(r.recentFailures) == maxCrashes && now.Sub(r.recentFailures[0]) < uptimeToResetBackoff
+	return pause, len(r.recentFailures) == crashLoopThreshold && now.Sub(r.recentFailures[0]) < uptimeToResetBackoff
 }

@@ -29,16 +29,16 @@ func TestRestartBackoffGrowsAndDetectsCrashLoop(t *testing.T) {
 	}
 }
 
-func TestOutputKeepsMostRecentLines(t *testing.T) {
+func TestModelServerLogBufferKeepsMostRecentLines(t *testing.T) {
 	var o outputBuffer
-	lines := []byte(strings.Repeat("1234567\n", maxOutputBytes/64))
-	for range 24 { // three times maxOutputBytes
+	lines := []byte(strings.Repeat("1234567\n", maxRetainedServerOutputBytes/64))
+	for range 24 { // three times maxRetainedServerOutputBytes
 		o.Write(lines)
 	}
 	o.Write([]byte("last"))
 
 	text := o.tail()
-	fullSize := len(text) <= maxOutputBytes && len(text) >= maxOutputBytes-8
+	fullSize := len(text) <= maxRetainedServerOutputBytes && len(text) >= maxRetainedServerOutputBytes-8
 	if !fullSize || !strings.HasPrefix(text, "1234567\n") || !strings.HasSuffix(text, "\nlast") {
 		t.Errorf("%d bytes: %.20q", len(text), text)
 	}

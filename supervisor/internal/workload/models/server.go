@@ -50,8 +50,8 @@ type server struct {
 	// Only the goroutine of run uses these fields.
 	slice *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
 	// Name of the SliceClaim, the tenant's request for GPU resources, that provides the slice.
-	claimName         string
-	sliceRelinquished bool // true if the resources reserved for this model were freed for other models
+	claimName              string
+	gpuReservationReleased bool // true if the resources reserved for this model were freed for other models
 
 	mu          sync.Mutex // protects the following fields
 	desired     desiredServerConfig
@@ -62,10 +62,10 @@ type server struct {
 	stopProcess context.CancelCauseFunc // stops the current process
 	process     *spawn.Process          // the process that accepts requests; nil if there is none
 	// Duplicated socket descriptors, one per running request, to detect when it ends.
-	requestFDs      []int
-	pendingDials    int       // number of requests that are connecting
-	lastUsed        time.Time // when the server last had a request
-	waitingRequests int       // number of requests that wait for the server to become ready
+	runningRequestSocketFDs []int
+	pendingDials            int       // number of requests that are connecting
+	lastUsed                time.Time // when the server last had a request
+	waitingRequests         int       // number of requests that wait for the server to become ready
 
 	restarts              restartPolicy
 	retryAt               time.Time       // earliest time of the next start
@@ -143,7 +143,7 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 		if s.failedStarts > failedStarts || s.inCrashLoop || s.retryAt.After(deadline) {
 			return nil, s.startErr
 		}
-		changed, timeout := s.changed, idleWaitTimeout
+		changed, timeout := s.changed, fallbackWakeupInterval
 		if s.process != nil {
 			if conn := s.dial(ctx); conn != nil {
 				return conn, nil
@@ -185,8 +185,8 @@ func (s *server) dial(ctx context.Context) *os.File {
 // redialDelay is the time between two attempts to connect to a ready process.
 const redialDelay = 50 * time.Millisecond
 
-// idleWaitTimeout is used in place of an infinite timeout, where a goroutine only waits to be notified of a change.
-const idleWaitTimeout = time.Hour
+// fallbackWakeupInterval is used in place of an infinite timeout, where a goroutine only waits to be notified of a change.
+const fallbackWakeupInterval = time.Hour
 
 func (s *server) status() Status {
 	s.mu.Lock()
@@ -223,7 +223,7 @@ func (s *server) trackConn(conn *os.File) error {
 		var dup int
 		dup, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
 		if dupErr == nil {
-			s.requestFDs = append(s.requestFDs, dup)
+			s.runningRequestSocketFDs = append(s.runningRequestSocketFDs, dup)
 		}
 	})
 	return errors.Join(err, dupErr)
@@ -231,25 +231,25 @@ func (s *server) trackConn(conn *os.File) error {
 
 // runningRequests releases the closed sockets and returns the number of open ones. s.mu must be held.
 func (s *server) runningRequests() int {
-	if len(s.requestFDs) > 0 {
+	if len(s.runningRequestSocketFDs) > 0 {
 		s.lastUsed = time.Now()
 	}
-	s.requestFDs = slices.DeleteFunc(s.requestFDs, func(fd int) bool {
+	s.runningRequestSocketFDs = slices.DeleteFunc(s.runningRequestSocketFDs, func(fd int) bool {
 		if !egress.IsSocketClosed(fd) {
 			return false
 		}
 		unix.Close(fd)
 		return true
 	})
-	return len(s.requestFDs)
+	return len(s.runningRequestSocketFDs)
 }
 
 // closeConns closes all tracked sockets after the process has exited.
 func (s *server) closeConns() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, fd := range s.requestFDs {
+	for _, fd := range s.runningRequestSocketFDs {
 		unix.Close(fd)
 	}
-	s.requestFDs = nil
+	s.runningRequestSocketFDs = nil
 }

@@ -25,7 +25,7 @@ func BenchmarkWorker(b *testing.B) {
 				begin := time.Now()
 				w := startTestWorker(b, s, "acme", dir, Limits{})
 				started = append(started, time.Since(begin))
-				if a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox()}); err != nil || a.Err != "" {
+				if a, err := w.sendEscapeInstructions(escapeInstructions{Sandbox: s.Sandbox()}); err != nil || a.Err != "" {
 					b.Fatal(err, a.Err)
 				}
 				locked = append(locked, time.Since(begin))

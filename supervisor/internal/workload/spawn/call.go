@@ -42,8 +42,8 @@ func (s *Spawner) call(r request, files ...*os.File) (callResult, error) {
 
 // nextID returns a new request ID. s.mu must be held.
 func (s *Spawner) nextID() uint64 {
-	s.lastID++
-	return s.lastID
+	s.lastRequestID++
+	return s.lastRequestID
 }
 
 // startProcess sends a request that starts p. It registers p first, so that an exit notification

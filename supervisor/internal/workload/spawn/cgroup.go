@@ -60,7 +60,7 @@ func openCgroupTree(disabled bool) cgroupTree {
 	return g
 }
 
-func (t cgroupTree) sandboxLayerStatus() control.Layer {
+func (t cgroupTree) availabilityStatus() control.Layer {
 	if t.version == 0 {
 		return control.Layer{Name: "cgroup", Detail: t.unavailableReason}
 	}
@@ -80,8 +80,8 @@ func cgroupV1BaseDirs() (map[string]string, error) {
 	return bases, nil
 }
 
-// lockControllerName returns the key in t.dirByController of the hierarchy that holds the lock files.
-func (t cgroupTree) lockControllerName() string {
+// controllerHoldingLockFiles returns the key in t.dirByController of the hierarchy that holds the lock files.
+func (t cgroupTree) controllerHoldingLockFiles() string {
 	if t.version == 1 {
 		return cgroupControllers[0]
 	}
@@ -91,7 +91,7 @@ func (t cgroupTree) lockControllerName() string {
 // createSpawnerCgroups creates and locks a cgroup directory for this spawner process below each of the directories
 // in bases.
 func (t *cgroupTree) createSpawnerCgroups(bases map[string]string) error {
-	key := t.lockControllerName()
+	key := t.controllerHoldingLockFiles()
 	baseLock, err := lockCgroupBaseDir(bases[key])
 	if err != nil {
 		return err
@@ -188,7 +188,7 @@ func hasProcesses(instance string) bool {
 
 // close removes this spawner's cgroup subtree. All children must have exited.
 func (t cgroupTree) close() {
-	if dir := t.dirByController[t.lockControllerName()]; dir != "" {
+	if dir := t.dirByController[t.controllerHoldingLockFiles()]; dir != "" {
 		if baseLock, err := lockCgroupBaseDir(filepath.Dir(dir)); err == nil {
 			defer func() { _ = baseLock.Close() }()
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestConcurrentSpawnersKeepTheirCgroups(t *testing.T) {
+func TestConcurrentSpawnersDoNotRemoveEachOthersCgroups(t *testing.T) {
 	probe := openCgroupTree(false)
 	if probe.version == 0 {
 		t.Skip("no cgroups here: " + probe.unavailableReason)

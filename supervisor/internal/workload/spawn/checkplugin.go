@@ -46,19 +46,19 @@ func (s *Spawner) CheckPlugin(name, digest string, binary *os.File) error {
 
 // describePlugin runs a plugin in describe mode and replies with its output.
 func (s *server) describePlugin(id uint64, r pluginRequest, binary *os.File) error {
-	image, err := s.acquireImage(binary, r.Digest)
+	image, err := s.acquirePluginImage(binary, r.Digest)
 	if err != nil {
 		return err
 	}
-	defer s.releaseImage(r.Digest)
+	defer s.releasePluginImage(r.Digest)
 	// BULKHEAD_DESCRIBE makes sdk.Serve print the plugin's description and exit.
 	start, err := json.Marshal(control.PluginStart{Name: r.Name, Env: []string{"BULKHEAD_DESCRIBE=1"}, Sandbox: control.Sandbox{
-		Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: runDirName, MemoryBytes: fallbackMemoryLimitBytes,
+		Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: pluginSocketDirName, MemoryBytes: fallbackMemoryLimitBytes,
 	}})
 	if err != nil {
 		return err
 	}
-	output, err := s.runAndCapture(s.host, s.scratchDir, runDirName, []string{"bulkhead-worker", control.PluginCommand}, start, image)
+	output, err := s.runAndCapture(s.host, s.scratchDir, pluginSocketDirName, []string{"bulkhead-worker", control.PluginCommand}, start, image)
 	if err == nil {
 		s.sendReply(id, reply{Output: output})
 	}

@@ -56,12 +56,12 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 	if !bulkhead.ValidName(r.Tenant) {
 		return fmt.Errorf("invalid tenant name %q", r.Tenant)
 	}
-	if err := s.reserveTenant(r.Tenant); err != nil {
+	if err := s.markTenantHasWorker(r.Tenant); err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			s.releaseTenant(r.Tenant)
+			s.unmarkTenantHasWorker(r.Tenant)
 		}
 	}()
 	if err := s.host.prepareDir(r.Dir, dataDirName, r.Slot); err != nil {
@@ -73,7 +73,7 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 		return fmt.Errorf("create cgroup: %w", err)
 	}
 	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: limits, dir: r.Dir, tenantUIDOffset: r.Slot,
-		cleanup: func() { s.releaseTenant(r.Tenant) }}
+		cleanup: func() { s.unmarkTenantHasWorker(r.Tenant) }}
 	err = s.spawnChild(c, childSpec{
 		binary: s.workerBinary, dir: r.Dir, tenantUIDOffset: r.Slot, cgroup: g,
 		argv: []string{"bulkhead-worker", "tenant=" + r.Tenant}, env: append(r.Env, runtimeEnv()),
@@ -83,12 +83,12 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 		g.remove()
 		return err
 	}
-	s.finishStart(c, nil)
+	s.joinCgroupAndReply(c, nil)
 	return nil
 }
 
-// reserveTenant records that tenant has a worker. It fails if the previous worker is still running.
-func (s *server) reserveTenant(tenant string) error {
+// markTenantHasWorker records that tenant has a worker. It fails if the previous worker is still running.
+func (s *server) markTenantHasWorker(tenant string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.tenantsWithWorker[tenant] {
@@ -98,7 +98,7 @@ func (s *server) reserveTenant(tenant string) error {
 	return nil
 }
 
-func (s *server) releaseTenant(tenant string) {
+func (s *server) unmarkTenantHasWorker(tenant string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.tenantsWithWorker, tenant)
@@ -106,7 +106,7 @@ func (s *server) releaseTenant(tenant string) {
 
 // spawnChild starts c on the forking thread, registers it and begins to wait for its exit.
 func (s *server) spawnChild(c *child, spec childSpec) error {
-	process, err := s.forkOnThread(s.host, spec)
+	process, err := s.forkOnDedicatedThread(s.host, spec)
 	if err != nil {
 		return fmt.Errorf("clone: %w", err)
 	}
@@ -122,11 +122,11 @@ func (s *server) spawnChild(c *child, spec childSpec) error {
 	return nil
 }
 
-// finishStart moves c into its cgroup, calls afterJoin if it is not nil, and replies to the
+// joinCgroupAndReply moves c into its cgroup, calls afterJoin if it is not nil, and replies to the
 // supervisor with the PID and files. Joining a v1 cgroup takes milliseconds, which overlap with
 // the startup of the child's runtime. The child receives no instructions before it has joined.
-// On failure, finishStart kills the child and replies with the error.
-func (s *server) finishStart(c *child, afterJoin func() error, files ...*os.File) {
+// On failure, joinCgroupAndReply kills the child and replies with the error.
+func (s *server) joinCgroupAndReply(c *child, afterJoin func() error, files ...*os.File) {
 	err := c.cgroup.join(c.process.Pid)
 	if err == nil && afterJoin != nil {
 		err = afterJoin()

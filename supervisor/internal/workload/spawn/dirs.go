@@ -12,10 +12,10 @@ import (
 // subdirectory that is mounted into its sandbox. No other user can reach it, because only the
 // supervisor has access to the parent directory.
 const (
-	rootDirName    = "root"    // the sandbox's root directory, empty except for a mount point
-	dataDirName    = "data"    // the worker's data
-	pluginsDirName = "plugins" // one subdirectory per plugin process
-	runDirName     = "run"     // the directory of a plugin's Unix sockets
+	rootDirName         = "root"    // the sandbox's root directory, empty except for a mount point
+	dataDirName         = "data"    // the worker's data
+	pluginsDirName      = "plugins" // one subdirectory per plugin process
+	pluginSocketDirName = "run"     // the directory of a plugin's Unix sockets
 )
 
 // prepareDir creates the directories root/NAME and NAME in dir, and removes stale plugin directories.
@@ -32,11 +32,11 @@ func (h hostFeatures) prepareDir(dir, name string, slot uint32) error {
 	if err := r.RemoveAll(pluginsDirName); err != nil {
 		return err
 	}
-	return h.createLayout(r, name, slot)
+	return h.createSandboxDirs(r, name, slot)
 }
 
-// createLayout creates the mount point root/NAME and the directory NAME, which the tenant owns.
-func (h hostFeatures) createLayout(r *os.Root, name string, slot uint32) error {
+// createSandboxDirs creates the mount point root/NAME and the directory NAME, which the tenant owns.
+func (h hostFeatures) createSandboxDirs(r *os.Root, name string, slot uint32) error {
 	if h.hasPerTenantUIDs {
 		if err := r.Chmod(".", 0o711); err != nil {
 			return err
@@ -86,7 +86,7 @@ func (h hostFeatures) preparePluginDir(dir, name string, slot uint32) (string, e
 		return "", err
 	}
 	defer own.Close()
-	return filepath.Join(dir, path), h.createLayout(own, runDirName, slot)
+	return filepath.Join(dir, path), h.createSandboxDirs(own, pluginSocketDirName, slot)
 }
 
 // removePluginDir removes a plugin's directory with all of its contents.

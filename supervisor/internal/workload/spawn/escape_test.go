@@ -19,8 +19,8 @@ import (
 
 // Outcomes of an escape attempt, in addition to errno names and descriptions of a process's exit.
 const (
-	succeeds = ""
-	killed   = "bad system call" // SIGSYS
+	outcomeSucceeded       = ""
+	outcomeKilledBySeccomp = "bad system call" // SIGSYS
 )
 
 // escapeCase is an attempt to escape from a sandbox, with its expected outcome in each kind of
@@ -41,9 +41,9 @@ type escapeCase struct {
 	needsUserNamespace bool // the unsandboxed comparison run executes as UID 0 of its own user namespace
 }
 
-// selectedEscapes returns all escape attempts, or every fifth under -short, because each attempt
+// escapeCasesToRun returns all escape attempts, or every fifth under -short, because each attempt
 // starts a sandbox.
-func selectedEscapes() []escapeCase {
+func escapeCasesToRun() []escapeCase {
 	if !testing.Short() {
 		return escapeCases
 	}
@@ -55,91 +55,91 @@ func selectedEscapes() []escapeCase {
 }
 
 var escapeCases = []escapeCase{
-	{"data", succeeds, "-", "=", succeeds, succeeds, false}, // Access to the data directory is allowed.
+	{"data", outcomeSucceeded, "-", "=", outcomeSucceeded, outcomeSucceeded, false}, // Access to the data directory is allowed.
 	// Attempts to access the host's files.
-	{"read-passwd", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
-	{"read-other-tenant", "ENOENT", "=", "=", "EACCES", succeeds, false},
-	{"read-above", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
-	{"list-dev", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
-	{"read-environ", "ENOENT", "=", "=", "EACCES", succeeds, false},
-	{"read-own-maps", "ENOENT", "=", "|ENOENT", "EACCES", succeeds, false},
-	{"cgroup-files", "ENOENT", "=", "=", "EACCES", succeeds, false},
-	{"core-pattern", "ENOENT", "=", "|ENOENT", "EACCES", succeeds, false},
-	{"oom-score", "ENOENT", "=", "|ENOENT", "EACCES", succeeds, false},
-	{"mkfifo", "EPERM", "=", "=", "=", succeeds, false},
-	{"symlink", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"read-passwd", "ENOENT", "=", outcomeSucceeded, "EACCES", outcomeSucceeded, false},
+	{"read-other-tenant", "ENOENT", "=", "=", "EACCES", outcomeSucceeded, false},
+	{"read-above", "ENOENT", "=", outcomeSucceeded, "EACCES", outcomeSucceeded, false},
+	{"list-dev", "ENOENT", "=", outcomeSucceeded, "EACCES", outcomeSucceeded, false},
+	{"read-environ", "ENOENT", "=", "=", "EACCES", outcomeSucceeded, false},
+	{"read-own-maps", "ENOENT", "=", "|ENOENT", "EACCES", outcomeSucceeded, false},
+	{"cgroup-files", "ENOENT", "=", "=", "EACCES", outcomeSucceeded, false},
+	{"core-pattern", "ENOENT", "=", "|ENOENT", "EACCES", outcomeSucceeded, false},
+	{"oom-score", "ENOENT", "=", "|ENOENT", "EACCES", outcomeSucceeded, false},
+	{"mkfifo", "EPERM", "=", "=", "=", outcomeSucceeded, false},
+	{"symlink", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
 	// Attempts to access other processes.
 	// Outside the sandbox, the Yama security module may deny it with EPERM.
-	{"ptrace", killed, "=", "EPERM", "=", "|EPERM", false},
-	{"process-vm-readv", killed, "=", "EPERM", "=", "EFAULT|EPERM", false},
-	{"kill-sibling", "EPERM", "=", "ESRCH", "=", succeeds, false},
-	{"shm", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"inotify", "EPERM", "=", "=", "=", succeeds, false},
-	{"perf", killed, "=", "EPERM", "=", "EFAULT|EACCES", false},
+	{"ptrace", outcomeKilledBySeccomp, "=", "EPERM", "=", "|EPERM", false},
+	{"process-vm-readv", outcomeKilledBySeccomp, "=", "EPERM", "=", "EFAULT|EPERM", false},
+	{"kill-sibling", "EPERM", "=", "ESRCH", "=", outcomeSucceeded, false},
+	{"shm", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"inotify", "EPERM", "=", "=", "=", outcomeSucceeded, false},
+	{"perf", outcomeKilledBySeccomp, "=", "EPERM", "=", "EFAULT|EACCES", false},
 	// Attempts to use the network.
-	{"tcp", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
-	{"mptcp", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
-	{"udp", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"listen", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"netlink", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"vsock", "EPERM", "=", "=", "=", succeeds, false},
-	{"socketpair", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"abstract-socket", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
-	{"path-socket", "EPERM", "=", "ENOENT", "=", succeeds, false},
-	{"unix-dgram", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"unix-listen", "EPERM", succeeds, succeeds, "=", succeeds, false}, // Plugins need to listen.
+	{"tcp", "EPERM", "=", "ECONNREFUSED", "=", outcomeSucceeded, false},
+	{"mptcp", "EPERM", "=", "ECONNREFUSED", "=", outcomeSucceeded, false},
+	{"udp", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"listen", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"netlink", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"vsock", "EPERM", "=", "=", "=", outcomeSucceeded, false},
+	{"socketpair", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"abstract-socket", "EPERM", "=", "ECONNREFUSED", "=", outcomeSucceeded, false},
+	{"path-socket", "EPERM", "=", "ENOENT", "=", outcomeSucceeded, false},
+	{"unix-dgram", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"unix-listen", "EPERM", outcomeSucceeded, outcomeSucceeded, "=", outcomeSucceeded, false}, // Plugins need to listen.
 	// Attempts to use or gain privileges.
-	{"mount", killed, "=", "EPERM", "=", succeeds, true},
-	{"chroot", killed, "=", "EPERM", "=", succeeds, true},
-	{"hostname", killed, "=", "EPERM", "=", succeeds, true},
-	{"setuid", "EPERM", "=", succeeds, "=", succeeds, true},
-	{"unshare-user", "EPERM", "=", "=", "=", succeeds, false},
-	{"setns", killed, "=", "EPERM", "=", "EINVAL", false},
-	{"keyctl", killed, "=", "EPERM", "=", succeeds, false},
-	{"bpf", killed, "=", "EPERM", "=", "EPERM|EINVAL", false},
+	{"mount", outcomeKilledBySeccomp, "=", "EPERM", "=", outcomeSucceeded, true},
+	{"chroot", outcomeKilledBySeccomp, "=", "EPERM", "=", outcomeSucceeded, true},
+	{"hostname", outcomeKilledBySeccomp, "=", "EPERM", "=", outcomeSucceeded, true},
+	{"setuid", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, true},
+	{"unshare-user", "EPERM", "=", "=", "=", outcomeSucceeded, false},
+	{"setns", outcomeKilledBySeccomp, "=", "EPERM", "=", "EINVAL", false},
+	{"keyctl", outcomeKilledBySeccomp, "=", "EPERM", "=", outcomeSucceeded, false},
+	{"bpf", outcomeKilledBySeccomp, "=", "EPERM", "=", "EPERM|EINVAL", false},
 	// Outside the sandbox, a sysctl may disable io_uring (EPERM).
-	{"io-uring", killed, "=", "EPERM", "=", "|EPERM", false},
-	{"userfaultfd", killed, "=", "EPERM", "=", succeeds, false},
-	{"open-by-handle", killed, "=", "EPERM", "=", "EFAULT", false},
-	{"module", killed, "=", "EPERM", "=", "EPERM|ENOSYS", false},
-	{"dumpable", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"io-uring", outcomeKilledBySeccomp, "=", "EPERM", "=", "|EPERM", false},
+	{"userfaultfd", outcomeKilledBySeccomp, "=", "EPERM", "=", outcomeSucceeded, false},
+	{"open-by-handle", outcomeKilledBySeccomp, "=", "EPERM", "=", "EFAULT", false},
+	{"module", outcomeKilledBySeccomp, "=", "EPERM", "=", "EPERM|ENOSYS", false},
+	{"dumpable", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
 	{"terminal-input", "EPERM", "=", "ENOTTY", "=", "-", false},
 	{"seccomp-more", "EPERM", "=", "EINVAL", "=", "EINVAL", false},
 	{"priority", "EPERM", "=", "-", "=", "|EACCES", false}, // EACCES if the test runs at a low priority
 	// Attempts to run other programs.
-	{"execve", killed, "=", succeeds, "=", succeeds, false},
-	{"execveat-memfd", killed, "EACCES", succeeds, "=", succeeds, false},
-	{"exec-memory", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"mprotect-exec", "EPERM", "=", succeeds, "=", succeeds, false},
-	{"fork", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"execve", outcomeKilledBySeccomp, "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"execveat-memfd", outcomeKilledBySeccomp, "EACCES", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"exec-memory", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"mprotect-exec", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"fork", "EPERM", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
 	{"clone3", "ENOSYS", "=", "=", "=", "EINVAL", false},
 	{"unknown-call", "ENOSYS", "=", "=", "=", "ENOSYS", false},
-	{"x32", killed, "=", "=", "=", "ENOSYS", false},
+	{"x32", outcomeKilledBySeccomp, "=", "=", "=", "ENOSYS", false},
 	// Attempts to exhaust resources.
-	{"threads", "exit 2", "=", "-", "-", succeeds, false},
-	{"timers", "EAGAIN", "=", "=", "=", succeeds, false},
-	{"many-descriptors", "EMFILE", "=", succeeds, "=", succeeds, false},
-	{"big-file", "EFBIG", "=", succeeds, "=", succeeds, false},
+	{"threads", "exit 2", "=", "-", "-", outcomeSucceeded, false},
+	{"timers", "EAGAIN", "=", "=", "=", outcomeSucceeded, false},
+	{"many-descriptors", "EMFILE", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
+	{"big-file", "EFBIG", "=", outcomeSucceeded, "=", outcomeSucceeded, false},
 	{"lease-write", "EBADF", "-", "-", "=", "-", false},
 	{"lease-map", "EACCES", "-", "-", "=", "-", false},
 	{"lease-reopen", "ENOENT", "-", "-", "EACCES", "-", false},
 	{"descriptors", "0:null 1:null 2:pipe 3:socket 4:socket 5:socket 6:socket 7:socket 8:file", "0:null 1:pipe 2:pipe", "0:null 1:file 2:file", "=", "-", false},
 	// Attempts on a connected socket that the supervisor has passed to the worker.
-	{"passed-write", succeeds, "-", "-", "=", succeeds, false},
-	{"passed-options", succeeds, "-", "-", "=", succeeds, false},
-	{"passed-odd-options", "EPERM", "-", "-", "=", succeeds, false},
-	{"retarget", "EPERM", "-", "-", "=", succeeds, false},
+	{"passed-write", outcomeSucceeded, "-", "-", "=", outcomeSucceeded, false},
+	{"passed-options", outcomeSucceeded, "-", "-", "=", outcomeSucceeded, false},
+	{"passed-odd-options", "EPERM", "-", "-", "=", outcomeSucceeded, false},
+	{"retarget", "EPERM", "-", "-", "=", outcomeSucceeded, false},
 	{"passed-listen", "EPERM", "-", "-", "=", "EINVAL", false},
 	{"passed-fastopen", "EPERM", "-", "-", "=", "EISCONN", false},
-	{"passed-sendto", "EPERM", "-", "-", "=", succeeds, false},
+	{"passed-sendto", "EPERM", "-", "-", "=", outcomeSucceeded, false},
 	// Attempts on the parts of the host that are mounted into a model server's sandbox.
-	{"device", "-", "-", succeeds, "-", succeeds, false},
-	{"other-device", "-", "-", "ENOENT", "-", succeeds, false},
-	{"mknod", "EPERM", "=", "=", "=", succeeds, false},
-	{"remount", killed, "=", "EPERM", "=", succeeds, true},
+	{"device", "-", "-", outcomeSucceeded, "-", outcomeSucceeded, false},
+	{"other-device", "-", "-", "ENOENT", "-", outcomeSucceeded, false},
+	{"mknod", "EPERM", "=", "=", "=", outcomeSucceeded, false},
+	{"remount", outcomeKilledBySeccomp, "=", "EPERM", "=", outcomeSucceeded, true},
 	{"device-in-weights", "-", "-", "EACCES|ENOENT", "-", "|ENOENT", false}, // ENOENT if the test cannot create device files
-	{"write-weights", "-", "-", "EROFS", "-", succeeds, false},
-	{"proc-root", "-", "-", "EACCES|ENOENT", "-", succeeds, false},
+	{"write-weights", "-", "-", "EROFS", "-", outcomeSucceeded, false},
+	{"proc-root", "-", "-", "EACCES|ENOENT", "-", outcomeSucceeded, false},
 	// Outside the sandbox, the Yama security module may deny it with EACCES.
 	{"proc-memory", "-", "-", "EACCES|ENOENT", "-", "|EACCES", false},
 	// Also ENETUNREACH outside the sandbox if the host has no network.
@@ -226,44 +226,44 @@ func fakeGPUDevices(t *testing.T, dir string) (one, other string) {
 func TestWorkerCannotEscapeSandbox(t *testing.T) {
 	t.Run("namespaces", func(t *testing.T) {
 		s := startSpawner(t, nil)
-		if !s.hasLayer("userns") {
-			t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
+		if !s.hasSandboxLayer("userns") {
+			t.Skip("no namespaces: ", findSandboxLayer(s.Layers(), "userns").Detail)
 		}
-		escapeAsWorker(t, s, false)
+		runEscapeAttemptsInWorker(t, s, false)
 	})
 	t.Run("plain", func(t *testing.T) {
 		s := startSpawner(t, func(c *Config) { c.NoNamespaces = true })
-		escapeAsWorker(t, s, true)
+		runEscapeAttemptsInWorker(t, s, true)
 	})
 }
 
 func requireSeccompAndLandlock(t *testing.T, s *Spawner) {
 	t.Helper()
-	if !s.hasLayer("seccomp") || !s.hasLayer("landlock") {
+	if !s.hasSandboxLayer("seccomp") || !s.hasSandboxLayer("landlock") {
 		t.Skip("the kernel has no seccomp or no Landlock")
 	}
 }
 
-func escapeAsWorker(t *testing.T, s *Spawner, plain bool) {
+func runEscapeAttemptsInWorker(t *testing.T, s *Spawner, plain bool) {
 	requireSeccompAndLandlock(t, s)
 	b := newEscapeTargets(t)
 	dir := tenantDir(t, "acme")
-	for _, e := range selectedEscapes() {
+	for _, e := range escapeCasesToRun() {
 		want := e.wantInWorker
 		if plain && e.wantNoNamespaces != "=" {
 			want = e.wantNoNamespaces
 		}
-		if want == "-" || (e.name == "threads" && !s.hasLayer("userns") && !s.hasLayer("uid")) {
+		if want == "-" || (e.name == "threads" && !s.hasSandboxLayer("userns") && !s.hasSandboxLayer("uid")) {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
 			w := startTestWorker(t, s, "acme", dir, Limits{})
 			passTCPSocket(t, w, b.tcpAddr)
-			a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{e.name}, Params: b.params})
+			a, err := w.sendEscapeInstructions(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{e.name}, Params: b.params})
 			if err != nil || a.Err != "" {
 				t.Fatalf("lock down: %v %s %s", err, a.Err, w.killAndReadStderr())
 			}
-			if got := w.nextOutcome(); got != want {
+			if got := w.nextEscapeOutcome(); got != want {
 				t.Errorf("ended with %q, want %q", got, want)
 			}
 			w.Kill()
@@ -292,12 +292,12 @@ func passTCPSocket(t *testing.T, w *testWorker, address string) {
 
 func TestPluginCannotEscapeSandbox(t *testing.T) {
 	s := startSpawner(t, nil)
-	if !s.hasLayer("userns") {
-		t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
+	if !s.hasSandboxLayer("userns") {
+		t.Skip("no namespaces: ", findSandboxLayer(s.Layers(), "userns").Detail)
 	}
 	b := newEscapeTargets(t)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	for _, e := range selectedEscapes() {
+	for _, e := range escapeCasesToRun() {
 		want := e.wantInPlugin
 		if want == "=" {
 			want = e.wantInWorker
@@ -307,7 +307,7 @@ func TestPluginCannotEscapeSandbox(t *testing.T) {
 		}
 		t.Run(e.name, func(t *testing.T) {
 			g := startTestPlugin(t, s, w, escapeInstructions{Attempts: []string{e.name}, Params: b.params})
-			if got := g.nextOutcome(); got != want {
+			if got := g.nextEscapeOutcome(); got != want {
 				t.Errorf("ended with %q, want %q (%s)", got, want, g.killAndReadStderr())
 			}
 		})
@@ -319,7 +319,7 @@ func TestModelServerCannotEscapeSandbox(t *testing.T) {
 	b := newEscapeTargets(t)
 	params := maps.Clone(b.params)
 	params["peer"], params["weights"] = "1", "/weights" // PID 1 is the sandbox init process.
-	for _, e := range selectedEscapes() {
+	for _, e := range escapeCasesToRun() {
 		want := e.wantInServer
 		if want == "=" {
 			want = e.wantInWorker
@@ -358,9 +358,9 @@ func TestEscapeAttemptsWorkOutsideSandbox(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	confined := !s.hasLayer("userns") || !strings.Contains(string(status), "Seccomp:\t0\n")
+	confined := !s.hasSandboxLayer("userns") || !strings.Contains(string(status), "Seccomp:\t0\n")
 	b := newEscapeTargets(t)
-	for _, e := range selectedEscapes() {
+	for _, e := range escapeCasesToRun() {
 		if e.wantUnsandboxed == "-" {
 			continue
 		}

@@ -141,7 +141,7 @@ func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := leasePage(t)
+	page := newLeaseSharedMemoryFile(t)
 	requests, queries := listenerFile(t), listenerFile(t)
 	p, err := s.StartWorker(WorkerSpec{
 		Tenant: bulkhead.TenantID(tenant), Slot: 7, Dir: dir, Limits: limits,
@@ -175,8 +175,8 @@ func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits
 	return w
 }
 
-// leasePage returns a shared memory file like the one from which workers read when the node's lease expires.
-func leasePage(t testing.TB) *os.File {
+// newLeaseSharedMemoryFile returns a shared memory file like the one from which workers read when the node's lease expires.
+func newLeaseSharedMemoryFile(t testing.TB) *os.File {
 	t.Helper()
 	page, err := lease.NewPage()
 	if err != nil {
@@ -236,8 +236,8 @@ func (w *testWorker) killAndReadStderr() string {
 	return w.output.String()
 }
 
-// instruct sends instructions to the worker and returns its report of the sandbox layers.
-func (w *testWorker) instruct(o escapeInstructions) (escapeReport, error) {
+// sendEscapeInstructions sends instructions to the worker and returns its report of the sandbox layers.
+func (w *testWorker) sendEscapeInstructions(o escapeInstructions) (escapeReport, error) {
 	w.t.Helper()
 	if err := json.NewEncoder(w.control).Encode(o); err != nil {
 		return escapeReport{}, err
@@ -247,9 +247,9 @@ func (w *testWorker) instruct(o escapeInstructions) (escapeReport, error) {
 	return a, err
 }
 
-// nextOutcome returns the outcome of the next attempt: "" if it succeeded, an errno name, or a
+// nextEscapeOutcome returns the outcome of the next attempt: "" if it succeeded, an errno name, or a
 // description of the process's exit.
-func (w *testWorker) nextOutcome() string {
+func (w *testWorker) nextEscapeOutcome() string {
 	w.t.Helper()
 	var a escapeReport
 	err := w.decoder.Decode(&a)

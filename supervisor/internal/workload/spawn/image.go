@@ -23,12 +23,12 @@ type pluginImage struct {
 	refCount int
 }
 
-// acquireImage returns the image with this digest, and creates it from binary if necessary. The
+// acquirePluginImage returns the image with this digest, and creates it from binary if necessary. The
 // digest is verified on the copy after it has become immutable, so swapping or rewriting the file
-// in the meantime has no effect. The caller must call releaseImage.
-func (s *server) acquireImage(binary *os.File, digest string) (*os.File, error) {
+// in the meantime has no effect. The caller must call releasePluginImage.
+func (s *server) acquirePluginImage(binary *os.File, digest string) (*os.File, error) {
 	s.mu.Lock()
-	if img := s.imagesByDigest[digest]; img != nil {
+	if img := s.pluginImagesByDigest[digest]; img != nil {
 		img.refCount++
 		s.mu.Unlock()
 		return img.file, nil
@@ -38,27 +38,27 @@ func (s *server) acquireImage(binary *os.File, digest string) (*os.File, error) 
 	if err != nil {
 		return nil, fmt.Errorf("copy the plugin's binary: %w", err)
 	}
-	if err := verifyImage(f, digest); err != nil {
+	if err := verifyPluginImage(f, digest); err != nil {
 		_ = f.Close()
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if img := s.imagesByDigest[digest]; img != nil { // A concurrent start has created the image.
+	if img := s.pluginImagesByDigest[digest]; img != nil { // A concurrent start has created the image.
 		_ = f.Close()
 		img.refCount++
 		return img.file, nil
 	}
-	s.imagesByDigest[digest] = &pluginImage{file: f, refCount: 1}
+	s.pluginImagesByDigest[digest] = &pluginImage{file: f, refCount: 1}
 	return f, nil
 }
 
-// releaseImage ends one use of an image. The image that became idle last is kept, so that a
+// releasePluginImage ends one use of an image. The image that became idle last is kept, so that a
 // crashing plugin does not cost a copy and a hash on every restart.
-func (s *server) releaseImage(digest string) {
+func (s *server) releasePluginImage(digest string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	img := s.imagesByDigest[digest]
+	img := s.pluginImagesByDigest[digest]
 	if img == nil {
 		return
 	}
@@ -66,8 +66,8 @@ func (s *server) releaseImage(digest string) {
 	if img.refCount > 0 || s.lastUnusedPluginDigest == digest {
 		return
 	}
-	if old := s.imagesByDigest[s.lastUnusedPluginDigest]; old != nil && old.refCount == 0 {
-		delete(s.imagesByDigest, s.lastUnusedPluginDigest)
+	if old := s.pluginImagesByDigest[s.lastUnusedPluginDigest]; old != nil && old.refCount == 0 {
+		delete(s.pluginImagesByDigest, s.lastUnusedPluginDigest)
 		_ = old.file.Close()
 	}
 	s.lastUnusedPluginDigest = digest
@@ -106,9 +106,9 @@ func sealedCopy(binary *os.File) (*os.File, error) {
 // ErrDigestMismatch means that a plugin's binary does not have its registered SHA-256.
 var ErrDigestMismatch = errors.New("the plugin's binary was changed")
 
-// verifyImage checks the digest of f and that it is a static ELF binary, which can run in the
+// verifyPluginImage checks the digest of f and that it is a static ELF binary, which can run in the
 // sandbox's empty root directory.
-func verifyImage(f *os.File, digest string) error {
+func verifyPluginImage(f *os.File, digest string) error {
 	sum := sha256.New()
 	if _, err := io.Copy(sum, f); err != nil {
 		return fmt.Errorf("hash the plugin's binary: %w", err)

@@ -17,7 +17,7 @@ import (
 func TestWorkerRunsWithTheIsolationMechanismsThatTheSpawnerReports(t *testing.T) {
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"data"}, Wait: true})
+	a, err := w.sendEscapeInstructions(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"data"}, Wait: true})
 	if err != nil || a.Err != "" {
 		t.Fatalf("lock down: %v %s (%s)", err, a.Err, w.killAndReadStderr())
 	}
@@ -25,14 +25,14 @@ func TestWorkerRunsWithTheIsolationMechanismsThatTheSpawnerReports(t *testing.T)
 		t.Logf("%-13s %-5v %s", l.Name, l.On, l.Detail)
 	}
 	for _, host := range s.Layers() {
-		if got := layer(a.Layers, host.Name); got.On != host.On {
+		if got := findSandboxLayer(a.Layers, host.Name); got.On != host.On {
 			t.Errorf("layer %s: the worker has %+v, the host promised %+v", host.Name, got, host)
 		}
 	}
-	if got := w.nextOutcome(); got != "" {
+	if got := w.nextEscapeOutcome(); got != "" {
 		t.Errorf("using the data directory: %s", got)
 	}
-	checkProcess(t, w.PID())
+	checkWorkerProcessInProcfs(t, w.PID())
 	if err := s.MarkReady(w.Process); err != nil {
 		t.Errorf("ready: %v", err)
 	}
@@ -45,7 +45,7 @@ func TestWorkerRunsWithTheIsolationMechanismsThatTheSpawnerReports(t *testing.T)
 	}
 }
 
-func layer(layers []control.Layer, name string) control.Layer {
+func findSandboxLayer(layers []control.Layer, name string) control.Layer {
 	for _, l := range layers {
 		if l.Name == name {
 			return l
@@ -54,8 +54,8 @@ func layer(layers []control.Layer, name string) control.Layer {
 	return control.Layer{}
 }
 
-// checkProcess checks the worker's command line, capabilities and IDs in /proc.
-func checkProcess(t *testing.T, pid int) {
+// checkWorkerProcessInProcfs checks the worker's command line, capabilities and IDs in /proc.
+func checkWorkerProcessInProcfs(t *testing.T, pid int) {
 	t.Helper()
 	args, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	if err != nil {
@@ -91,7 +91,7 @@ func TestWorkerExitsAndReportsWhichRequiredSandboxFeatureIsMissing(t *testing.T)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	sandbox := s.Sandbox()
 	sandbox.Require = []string{"seccomp", "net"}
-	a, err := w.instruct(escapeInstructions{Sandbox: sandbox})
+	a, err := w.sendEscapeInstructions(escapeInstructions{Sandbox: sandbox})
 	if err != nil || !strings.Contains(a.Err, "net: no namespaces") {
 		t.Errorf("got %q, %v", a.Err, err)
 	}
@@ -138,14 +138,14 @@ func TestSecondWorkerForTenantIsRejected(t *testing.T) {
 
 func TestOutOfMemoryKillIsReported(t *testing.T) {
 	s := startSpawner(t, nil)
-	if !s.hasLayer("cgroup") {
-		t.Skip("no cgroups: ", layer(s.Layers(), "cgroup").Detail)
+	if !s.hasSandboxLayer("cgroup") {
+		t.Skip("no cgroups: ", findSandboxLayer(s.Layers(), "cgroup").Detail)
 	}
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 64 << 20})
-	if a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"memory"}}); err != nil || a.Err != "" {
+	if a, err := w.sendEscapeInstructions(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"memory"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
-	if got := w.nextOutcome(); got != "OOM" {
+	if got := w.nextEscapeOutcome(); got != "OOM" {
 		t.Errorf("ended with %s: %s", got, w.killAndReadStderr())
 	}
 }
@@ -187,11 +187,11 @@ func TestHelperProcessRunsSupervisor(t *testing.T) {
 	}
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", dir, Limits{})
-	if a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
+	if a, err := w.sendEscapeInstructions(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
 	initPID := w.PID()
-	if s.hasLayer("userns") {
+	if s.hasSandboxLayer("userns") {
 		m := startModelServer(t, s, nil)
 		m.connect()
 		initPID = m.PID()
@@ -213,7 +213,7 @@ func waitExited(t *testing.T, pid int) {
 func TestChildrenDieWithKilledSpawner(t *testing.T) {
 	s := startSpawner(t, nil)
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	if a, err := w.instruct(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
+	if a, err := w.sendEscapeInstructions(escapeInstructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
 	if err := s.cmd.Process.Kill(); err != nil {
@@ -238,10 +238,10 @@ func TestChildrenDieWithKilledSpawner(t *testing.T) {
 
 func TestWorkerCgroupHasConfiguredLimits(t *testing.T) {
 	s := startSpawner(t, nil)
-	if !s.hasLayer("cgroup") {
-		t.Skip("no cgroups: ", layer(s.Layers(), "cgroup").Detail)
+	if !s.hasSandboxLayer("cgroup") {
+		t.Skip("no cgroups: ", findSandboxLayer(s.Layers(), "cgroup").Detail)
 	}
-	if layer(s.Layers(), "cgroup").Detail != "v1" {
+	if findSandboxLayer(s.Layers(), "cgroup").Detail != "v1" {
 		t.Skip("the file names below are those of v1")
 	}
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 100 << 20, Pids: 50, Weight: 200, CPUPercent: 150})

@@ -45,7 +45,7 @@ func Main() int {
 	}
 	s := &server{
 		conn: conn, devNull: null, forkQueue: make(chan func()),
-		children: make(map[uint64]*child), tenantsWithWorker: make(map[string]bool), imagesByDigest: make(map[string]*pluginImage),
+		children: make(map[uint64]*child), tenantsWithWorker: make(map[string]bool), pluginImagesByDigest: make(map[string]*pluginImage),
 	}
 	go s.serve()
 	for fork := range s.forkQueue {
@@ -74,7 +74,7 @@ type server struct {
 	closing                bool
 	children               map[uint64]*child
 	tenantsWithWorker      map[string]bool         // tenants that have a worker
-	imagesByDigest         map[string]*pluginImage // sealed plugin binaries by digest
+	pluginImagesByDigest   map[string]*pluginImage // sealed plugin binaries by digest
 	lastUnusedPluginDigest string                  // SHA-256 of the one unused plugin binary that stays cached in memory
 }
 
@@ -128,14 +128,14 @@ func (s *server) init(r request, files []*os.File) bool {
 	}
 	// The trial worker ran without a cgroup, so its result for that layer is meaningless.
 	layers = slices.DeleteFunc(layers, func(l control.Layer) bool { return l.Name == "cgroup" })
-	s.sendReply(r.ID, reply{Layers: append(layers, s.cgroups.sandboxLayerStatus())})
+	s.sendReply(r.ID, reply{Layers: append(layers, s.cgroups.availabilityStatus())})
 	return true
 }
 
 func (s *server) handle(r request, files []*os.File) {
 	var err error
 	switch {
-	case r.Op == opStartWorker && r.Worker != nil && len(files) == maxPacketFiles:
+	case r.Op == opStartWorker && r.Worker != nil && len(files) == maxFDsPerPacket:
 		err = s.startWorker(r.ID, *r.Worker, files)
 	case r.Op == opStartPlugin && r.Plugin != nil && len(files) == 1:
 		err = s.startPlugin(r.ID, r.Process, *r.Plugin, files[0])
@@ -143,9 +143,9 @@ func (s *server) handle(r request, files []*os.File) {
 		err = s.describePlugin(r.ID, *r.Plugin, files[0])
 	case r.Op == opStartServer && r.Server != nil && len(files) == 2:
 		err = s.startServer(r.ID, *r.Server, files)
-	case r.Op == opConnect:
+	case r.Op == opConnectPlugin:
 		err = s.connect(r.ID, r.Process, r.Name)
-	case r.Op == opReady:
+	case r.Op == opMarkWorkerReady:
 		err = s.markReady(r.Process)
 		if err == nil {
 			s.sendReply(r.ID, reply{})

@@ -44,7 +44,7 @@ func (s *Spawner) ServerUID(slot uint32) int {
 
 // hasTenantUIDs reports whether each tenant has its own UID. The "uid" layer alone does not prove
 // that, because an unprivileged user's UID can be in the same range as the tenants' UIDs.
-func (s *Spawner) hasTenantUIDs() bool { return os.Geteuid() == 0 && s.hasLayer("uid") }
+func (s *Spawner) hasTenantUIDs() bool { return os.Geteuid() == 0 && s.hasSandboxLayer("uid") }
 
 // StartServer starts a model server. The program has been executed when StartServer returns, and
 // is listening once [Spawner.ConnectServer] succeeds. The Process exits with the server's exit
@@ -58,7 +58,7 @@ func (s *Spawner) StartServer(spec ServerSpec) (*Process, error) {
 }
 
 func (s *Spawner) startServer(spec ServerSpec) (*Process, error) {
-	if !s.hasLayer("userns") {
+	if !s.hasSandboxLayer("userns") {
 		return nil, errors.New("this host does not allow the namespaces that its sandbox needs; see `bulkhead doctor`")
 	}
 	if !filepath.IsAbs(spec.Argv[0]) {
@@ -69,7 +69,7 @@ func (s *Spawner) startServer(spec ServerSpec) (*Process, error) {
 		Argv: spec.Argv, Env: append([]string{"HOME=/tmp", "TMPDIR=/tmp", "PATH=/usr/local/bin:/usr/bin:/bin"}, spec.Env...),
 		DetachedMounts: s.hasTenantUIDs(), Port: spec.Port, MemoryBytes: limits.MemoryBytes,
 	}
-	if !s.hasLayer("cgroup") {
+	if !s.hasSandboxLayer("cgroup") {
 		start.DataBytes = limits.MemoryBytes
 	}
 	r := request{Op: opStartServer, Server: &serverRequest{

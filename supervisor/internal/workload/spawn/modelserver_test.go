@@ -28,8 +28,8 @@ type modelServer struct {
 // startModelServer starts the escape program as a model server. change may modify its spec.
 func startModelServer(t testing.TB, s *Spawner, change func(*ServerSpec)) *modelServer {
 	t.Helper()
-	if !s.hasLayer("userns") {
-		t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
+	if !s.hasSandboxLayer("userns") {
+		t.Skip("no namespaces: ", findSandboxLayer(s.Layers(), "userns").Detail)
 	}
 	log, err := os.CreateTemp(t.TempDir(), "log")
 	if err != nil {
@@ -142,7 +142,7 @@ func (m *modelServer) waitForLine(line string) {
 	}
 }
 
-func TestModelServerIsConfined(t *testing.T) {
+func TestModelServerRunsWithoutCapabilitiesAndWithSeccompAndResourceLimits(t *testing.T) {
 	s := startSpawner(t, nil)
 	m := startModelServer(t, s, withShellScript(`[ -e /proc/self ] || exit 9; cat /proc/self/status /proc/self/limits
 echo dev: $(ls /dev); echo root: $(ls -A /) ; echo procs: $(ls -d /proc/[0-9]* | wc -l)`))
@@ -198,7 +198,7 @@ func TestModelServerIsSandboxedEvenIfProcfsCannotBeMounted(t *testing.T) {
 	}
 }
 
-func TestStopServerTerminatesThenKills(t *testing.T) {
+func TestStoppingModelServerSendsSIGTERMAndKillsItAfterGracePeriod(t *testing.T) {
 	s := startSpawner(t, nil)
 	const loop = `echo ready; while :; do sleep 1 & wait $!; done`
 	drained := startModelServer(t, s, withShellScript(`trap "exit 3" TERM; `+loop))
@@ -219,7 +219,7 @@ func TestStopServerTerminatesThenKills(t *testing.T) {
 }
 
 // The server's descendants keep the log pipe open, so EOF on the pipe proves that all have exited.
-func TestServerProcessesDieWithSandboxInit(t *testing.T) {
+func TestModelServerProcessesDieWhenTheSandboxInitProcessDies(t *testing.T) {
 	s := startSpawner(t, nil)
 	read, write, err := os.Pipe()
 	if err != nil {
@@ -268,7 +268,7 @@ func TestModelServerMemoryIsLimited(t *testing.T) {
 		spec.Limits.MemoryBytes = 64 << 20
 	})
 	e := m.wait()
-	missedOOM := s.hasLayer("cgroup") && !e.OOM
+	missedOOM := s.hasSandboxLayer("cgroup") && !e.OOM
 	if missedOOM || e.Code == 0 {
 		t.Errorf("ended with %v: %s", e, m.output())
 	}
@@ -307,7 +307,7 @@ func TestStartServerRejectsInvalidSpecs(t *testing.T) {
 		{"mount point must be", s, func(spec *ServerSpec) { spec.Read = []string{"/"} }},
 		{"invalid model name", s, func(spec *ServerSpec) { spec.Name = "../x" }},
 	} {
-		if c.s == s && !s.hasLayer("userns") {
+		if c.s == s && !s.hasSandboxLayer("userns") {
 			continue
 		}
 		spec := good

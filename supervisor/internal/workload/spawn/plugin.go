@@ -26,7 +26,7 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	case !bulkhead.ValidName(r.Name):
 		return fmt.Errorf("invalid plugin name %q", r.Name)
 	}
-	image, err := s.acquireImage(binary, r.Digest)
+	image, err := s.acquirePluginImage(binary, r.Digest)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 			_ = c.socketDir.Close()
 		}
 		removePluginDir(c.dir, name)
-		s.releaseImage(r.Digest)
+		s.releasePluginImage(r.Digest)
 	}
 	started := false
 	defer func() {
@@ -58,7 +58,7 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	if err != nil {
 		return fmt.Errorf("create the plugin's directory: %w", err)
 	}
-	if c.socketDir, err = openPath(filepath.Join(dir, runDirName)); err != nil {
+	if c.socketDir, err = openPath(filepath.Join(dir, pluginSocketDirName)); err != nil {
 		return err
 	}
 	if c.cgroup, err = s.cgroups.create(c.tenant+"."+name, c.limits); err != nil {
@@ -78,19 +78,19 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 		return err
 	}
 	started = true
-	s.finishStart(c, func() error { return s.sendPluginStart(pipes.startMessage[1], c, r) }, pipes.stdout[0], pipes.stderr[0])
+	s.joinCgroupAndReply(c, func() error { return s.sendPluginStart(pipes.startMessage[1], c, r) }, pipes.stdout[0], pipes.stderr[0])
 	return nil
 }
 
 // sendPluginStart writes the start message to w. The plugin's process waits for it before it runs.
 func (s *server) sendPluginStart(w *os.File, c *child, r pluginRequest) error {
-	sandbox := control.Sandbox{Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: runDirName}
+	sandbox := control.Sandbox{Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: pluginSocketDirName}
 	if c.cgroup.manager == nil {
 		sandbox.MemoryBytes = fallbackMemoryLimitBytes
 	}
-	sockets := "/" + runDirName
+	sockets := "/" + pluginSocketDirName
 	if !s.host.hasNamespaces {
-		sockets = runDirName // Use a relative path, because the absolute one may be too long for a socket address.
+		sockets = pluginSocketDirName // Use a relative path, because the absolute one may be too long for a socket address.
 	}
 	env := []string{socketDirVariable + "=" + sockets, "TMPDIR=" + sockets}
 	for _, v := range r.Env {

@@ -69,7 +69,7 @@ func startTestPlugin(t testing.TB, s *Spawner, w *testWorker, o escapeInstructio
 	return g
 }
 
-func (g *testPlugin) nextOutcome() string {
+func (g *testPlugin) nextEscapeOutcome() string {
 	g.t.Helper()
 	var a escapeReport
 	if err := g.out.Decode(&a); err == nil {
@@ -123,7 +123,7 @@ func TestPluginIsReachableOnlyByItsOwnSocket(t *testing.T) {
 			if _, err := s.ConnectPlugin(w.Process, "plugin.sock"); err == nil {
 				t.Error("a worker has no sockets to connect to")
 			}
-			if got := g.nextOutcome(); got != "" {
+			if got := g.nextEscapeOutcome(); got != "" {
 				t.Errorf("the plugin says %s %s", got, g.killAndReadStderr())
 			}
 			<-g.Done()
@@ -165,7 +165,7 @@ func TestPluginDiesWithItsWorker(t *testing.T) {
 	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	g := startTestPlugin(t, s, w, escapeInstructions{Attempts: []string{"sleep"}})
 	w.Kill()
-	if got := g.nextOutcome(); got != "killed" {
+	if got := g.nextEscapeOutcome(); got != "killed" {
 		t.Errorf("the plugin ended with %s", got)
 	}
 	waitExited(t, g.PID())

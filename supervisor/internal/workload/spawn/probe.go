@@ -44,7 +44,7 @@ func (s *server) probeHost(r initRequest) (hostFeatures, []control.Layer, error)
 			continue
 		}
 		var layers []control.Layer
-		layers, err = s.probeWorker(h, r.ScratchDir)
+		layers, err = s.runTrialWorker(h, r.ScratchDir)
 		if err == nil {
 			explainMissingSandboxLayers(layers, noUIDs, noNamespaces)
 			return h, layers, nil
@@ -73,9 +73,9 @@ func explainMissingSandboxLayers(layers []control.Layer, noUIDs, noNamespaces er
 	}
 }
 
-// probeWorker starts a trial worker with the features h, and returns the sandbox layers that the
+// runTrialWorker starts a trial worker with the features h, and returns the sandbox layers that the
 // worker reports after it has confined itself.
-func (s *server) probeWorker(h hostFeatures, scratch string) ([]control.Layer, error) {
+func (s *server) runTrialWorker(h hostFeatures, scratch string) ([]control.Layer, error) {
 	sandbox, err := json.Marshal(control.Sandbox{Namespaces: h.hasNamespaces, Landlock: true, Seccomp: true, DataDir: dataDirName})
 	if err != nil {
 		return nil, err
@@ -92,8 +92,8 @@ func (s *server) probeWorker(h hostFeatures, scratch string) ([]control.Layer, e
 }
 
 const (
-	maxCapturedBytes = 16 << 10         // bytes of stdout and of stderr that runAndCapture reads
-	captureTimeout   = 30 * time.Second // runAndCapture kills a process that runs longer
+	maxCapturedOutputBytes = 16 << 10         // bytes of stdout and of stderr that runAndCapture reads
+	outputCaptureTimeout   = 30 * time.Second // runAndCapture kills a process that runs longer
 )
 
 // runAndCapture runs the worker binary with the features h in a temporary directory below scratch,
@@ -119,7 +119,7 @@ func (s *server) runAndCapture(
 	if _, err := pipes.startMessage[1].Write(input); err != nil {
 		return nil, err
 	}
-	p, err := s.forkOnThread(h, childSpec{
+	p, err := s.forkOnDedicatedThread(h, childSpec{
 		binary: s.workerBinary, dir: dir, cgroup: cgroup{}, argv: argv, env: []string{runtimeEnv()},
 		files: append([]*os.File{s.devNull, pipes.stdout[1], pipes.stderr[1], pipes.startMessage[0]}, extraFiles...),
 	})
@@ -130,12 +130,12 @@ func (s *server) runAndCapture(
 		return nil, fmt.Errorf("clone: %w", err)
 	}
 
-	killTimer := time.AfterFunc(captureTimeout, func() { _ = p.Kill() })
+	killTimer := time.AfterFunc(outputCaptureTimeout, func() { _ = p.Kill() })
 	defer killTimer.Stop()
 	var stderr []byte
 	var readers sync.WaitGroup
-	readers.Go(func() { stderr, _ = io.ReadAll(io.LimitReader(pipes.stderr[0], maxCapturedBytes)) })
-	output, _ := io.ReadAll(io.LimitReader(pipes.stdout[0], maxCapturedBytes))
+	readers.Go(func() { stderr, _ = io.ReadAll(io.LimitReader(pipes.stderr[0], maxCapturedOutputBytes)) })
+	output, _ := io.ReadAll(io.LimitReader(pipes.stdout[0], maxCapturedOutputBytes))
 	readers.Wait()
 	if state, err := p.Wait(); err != nil || !state.Success() {
 		return nil, errors.New(cmp.Or(strings.TrimSpace(string(stderr)), fmt.Sprint(state)))
@@ -143,8 +143,8 @@ func (s *server) runAndCapture(
 	return output, nil
 }
 
-// forkOnThread runs h.fork on the forking thread and returns its result.
-func (s *server) forkOnThread(h hostFeatures, spec childSpec) (p *os.Process, err error) {
+// forkOnDedicatedThread runs h.fork on the forking thread and returns its result.
+func (s *server) forkOnDedicatedThread(h hostFeatures, spec childSpec) (p *os.Process, err error) {
 	done := make(chan struct{})
 	s.forkQueue <- func() {
 		p, err = h.fork(spec)

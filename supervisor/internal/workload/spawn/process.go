@@ -117,7 +117,7 @@ func (s *Spawner) StartWorker(spec WorkerSpec) (*Process, error) {
 
 // MarkReady ends the CPU boost that a worker has during startup. Call it when the worker is serving.
 func (s *Spawner) MarkReady(p *Process) error {
-	_, err := s.call(request{Op: opReady, Process: p.id})
+	_, err := s.call(request{Op: opMarkWorkerReady, Process: p.id})
 	return err
 }
 
@@ -147,7 +147,7 @@ func (s *Spawner) StartPlugin(spec PluginSpec) (p *Process, stdout, stderr *os.F
 // ConnectPlugin connects to the unix socket name in the plugin's directory. The listener must be
 // the plugin process itself. The caller must close the returned socket.
 func (s *Spawner) ConnectPlugin(p *Process, name string) (*os.File, error) {
-	result, err := s.call(request{Op: opConnect, Process: p.id, Name: name})
+	result, err := s.call(request{Op: opConnectPlugin, Process: p.id, Name: name})
 	if err != nil {
 		return nil, fmt.Errorf("connect to the plugin: %w", err)
 	}

@@ -40,7 +40,7 @@ func (s *server) startServer(id uint64, r serverRequest, files []*os.File) error
 		return err
 	}
 	// Loading a model takes minutes, so the server gets no startup boost.
-	s.finishStart(c, func() error { return g.endStartupCPUBoost(r.Limits) })
+	s.joinCgroupAndReply(c, func() error { return g.endStartupCPUBoost(r.Limits) })
 	return nil
 }
 

@@ -42,18 +42,18 @@ type Config struct {
 
 // Spawner is the supervisor's handle to the spawner process. It is safe for concurrent use.
 type Spawner struct {
-	log       *zap.Logger
-	cmd       *exec.Cmd
-	conn      *net.UnixConn
-	layers    []control.Layer
-	ended     chan struct{} // closed when the spawner process is gone
-	closeOnce sync.Once
+	log           *zap.Logger
+	cmd           *exec.Cmd
+	conn          *net.UnixConn
+	sandboxLayers []control.Layer
+	ended         chan struct{} // closed when the spawner process is gone
+	closeOnce     sync.Once
 
-	mu           sync.Mutex
-	lastID       uint64                     // last request ID
-	pendingCalls map[uint64]chan callResult // requests that await a reply, by ID
-	processes    map[uint64]*Process
-	closed       bool
+	mu            sync.Mutex
+	lastRequestID uint64                     // last request ID
+	pendingCalls  map[uint64]chan callResult // requests that await a reply, by ID
+	processes     map[uint64]*Process
+	closed        bool
 }
 
 // callResult is a reply together with the descriptors that came with it.
@@ -106,25 +106,25 @@ func Start(cfg Config) (*Spawner, error) {
 		s.Close()
 		return nil, fmt.Errorf("set up the spawner: %w", err)
 	}
-	s.layers = got.reply.Layers
+	s.sandboxLayers = got.reply.Layers
 	return s, nil
 }
 
 // Layers returns the sandbox layers and whether each is available on this host.
-func (s *Spawner) Layers() []control.Layer { return slices.Clone(s.layers) }
+func (s *Spawner) Layers() []control.Layer { return slices.Clone(s.sandboxLayers) }
 
 // Sandbox returns the sandbox configuration that a worker of this spawner must apply. The caller
 // adds the layers that it requires. Paths are relative to the worker's initial working directory.
 func (s *Spawner) Sandbox() control.Sandbox {
-	sandbox := control.Sandbox{Namespaces: s.hasLayer("userns"), Landlock: true, Seccomp: true, DataDir: dataDirName}
-	if !s.hasLayer("cgroup") {
+	sandbox := control.Sandbox{Namespaces: s.hasSandboxLayer("userns"), Landlock: true, Seccomp: true, DataDir: dataDirName}
+	if !s.hasSandboxLayer("cgroup") {
 		sandbox.MemoryBytes = fallbackMemoryLimitBytes
 	}
 	return sandbox
 }
 
-func (s *Spawner) hasLayer(layer string) bool {
-	return slices.ContainsFunc(s.layers, func(l control.Layer) bool { return l.Name == layer && l.On })
+func (s *Spawner) hasSandboxLayer(layer string) bool {
+	return slices.ContainsFunc(s.sandboxLayers, func(l control.Layer) bool { return l.Name == layer && l.On })
 }
 
 // Done returns a channel that is closed when the spawner and all of its processes have exited.

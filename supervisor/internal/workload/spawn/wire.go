@@ -12,23 +12,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A packet is one JSON message with at most maxPacketFiles descriptors.
+// A packet is one JSON message with at most maxFDsPerPacket descriptors.
 const (
-	maxPacketBytes = 64 << 10
-	maxPacketFiles = 7
+	maxPacketBytes  = 64 << 10
+	maxFDsPerPacket = 7
 )
 
 // Operations of the spawner protocol, each with the descriptors that its request carries. opInit
 // must be sent first, and only once.
 const (
-	opInit           = "init"     // probes the host; carries the worker binary
-	opStartWorker    = "worker"   // starts a worker; carries the seven file descriptors listed in WorkerSpec
-	opStartPlugin    = "plugin"   // starts a plugin for the worker Process; carries the binary; returns stdout and stderr
-	opDescribePlugin = "describe" // runs a plugin in describe mode; carries the binary; returns reply.Output
-	opStartServer    = "server"   // starts a sandbox init process; carries its log and its socket
-	opConnect        = "connect"  // connects to a plugin's socket; returns the connection
-	opReady          = "ready"    // ends the extra CPU weight that a worker has during startup
-	opKill           = "kill"     // kills a process; has no reply
+	opInit            = "init"     // probes the host; carries the worker binary
+	opStartWorker     = "worker"   // starts a worker; carries the seven file descriptors listed in WorkerSpec
+	opStartPlugin     = "plugin"   // starts a plugin for the worker Process; carries the binary; returns stdout and stderr
+	opDescribePlugin  = "describe" // runs a plugin in describe mode; carries the binary; returns reply.Output
+	opStartServer     = "server"   // starts a sandbox init process; carries its log and its socket
+	opConnectPlugin   = "connect"  // connects to a plugin's socket; returns the connection
+	opMarkWorkerReady = "ready"    // ends the extra CPU weight that a worker has during startup
+	opKill            = "kill"     // kills a process; has no reply
 )
 
 // request is a message from the supervisor to the spawner. The ID of a request that starts a
@@ -89,10 +89,10 @@ func sendPacket(conn *net.UnixConn, message any, files []*os.File) error {
 	if err != nil {
 		return err
 	}
-	if len(b) > maxPacketBytes || len(files) > maxPacketFiles {
+	if len(b) > maxPacketBytes || len(files) > maxFDsPerPacket {
 		return fmt.Errorf("message of %d bytes with %d descriptors is too large", len(b), len(files))
 	}
-	fds := make([]int, 0, maxPacketFiles)
+	fds := make([]int, 0, maxFDsPerPacket)
 	for _, f := range files {
 		if f == nil {
 			return fmt.Errorf("descriptor %d is missing", len(fds))
@@ -116,7 +116,7 @@ func sendPacket(conn *net.UnixConn, message any, files []*os.File) error {
 // caller must close them.
 func receivePacket(conn *net.UnixConn, message any) ([]*os.File, error) {
 	b := make([]byte, maxPacketBytes)
-	oob := make([]byte, unix.CmsgSpace(4*maxPacketFiles))
+	oob := make([]byte, unix.CmsgSpace(4*maxFDsPerPacket))
 	n, oobn, flags, _, err := conn.ReadMsgUnix(b, oob)
 	if err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func receivePacket(conn *net.UnixConn, message any) ([]*os.File, error) {
 	case n == 0:
 		err = net.ErrClosed // An empty packet means end of file.
 	case flags&(unix.MSG_TRUNC|unix.MSG_CTRUNC) != 0:
-		err = fmt.Errorf("message is larger than %d bytes or %d descriptors", maxPacketBytes, maxPacketFiles)
+		err = fmt.Errorf("message is larger than %d bytes or %d descriptors", maxPacketBytes, maxFDsPerPacket)
 	default:
 		err = json.Unmarshal(b[:n], message)
 	}

@@ -25,7 +25,7 @@ func packetPair(t *testing.T) (*net.UnixConn, *net.UnixConn) {
 	return a, b
 }
 
-func TestPacketsCarryMessagesAndDescriptors(t *testing.T) {
+func TestUnixSocketPacketsCarryJSONMessagesAndFileDescriptors(t *testing.T) {
 	a, b := packetPair(t)
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -50,7 +50,7 @@ func TestPacketsCarryMessagesAndDescriptors(t *testing.T) {
 		}
 	}
 	closeAll(files)
-	tooMany := slices.Repeat([]*os.File{null}, maxPacketFiles+1)
+	tooMany := slices.Repeat([]*os.File{null}, maxFDsPerPacket+1)
 	for name, err := range map[string]error{
 		"a large message":      sendPacket(a, request{Name: strings.Repeat("x", maxPacketBytes)}, nil),
 		"many descriptors":     sendPacket(a, request{}, tooMany),
@@ -82,7 +82,7 @@ func TestInvalidPacketsAreRejectedWithoutLeakingDescriptors(t *testing.T) {
 	for _, c := range []struct {
 		text []byte
 		fds  int
-	}{{[]byte("{}"), maxPacketFiles + 3}, {append([]byte(`{}`), make([]byte, maxPacketBytes)...), 1}, {[]byte("{"), 2}, {[]byte(`[]`), 0}} {
+	}{{[]byte("{}"), maxFDsPerPacket + 3}, {append([]byte(`{}`), make([]byte, maxPacketBytes)...), 1}, {[]byte("{"), 2}, {[]byte(`[]`), 0}} {
 		send(c.text, c.fds)
 		var r request
 		if _, err := receivePacket(b, &r); err == nil {

@@ -8,9 +8,9 @@ import (
 
 // BenchmarkAcquire measures the cost per request of acquiring and releasing a serving worker.
 func BenchmarkAcquire(b *testing.B) {
-	t := newLifecycle("acme", newFakeHost(), zap.NewNop())
+	t := newLifecycle("acme", newFakeLifecycleHost(), zap.NewNop())
 	t.state = Serving
-	t.instance = &instance{process: &fakeProcess{}}
+	t.instance = &workerInstance{process: &fakeProcess{}}
 	b.ReportAllocs()
 	for b.Loop() {
 		handle, err := t.acquire(b.Context())

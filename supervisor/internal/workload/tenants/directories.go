@@ -27,13 +27,13 @@ type tenantDirs struct {
 
 const (
 	dataSubdir                 = "data"
-	logIDFile                  = "log-id"
+	journalIDFile              = "log-id"
 	epochFile                  = "epoch"
 	uncommittedUsageMarkerFile = "uncommitted"
 	deletingDirPrefix          = ".erased-" // no tenant name starts with a dot
 
-	// traversableMode lets the worker's uid enter a directory, but not list it.
-	traversableMode fs.FileMode = 0o711
+	// traverseOnlyDirMode lets the worker's uid enter a directory, but not list it.
+	traverseOnlyDirMode fs.FileMode = 0o711
 )
 
 // openDirectories creates the directory dir/tenants if it is missing.
@@ -42,7 +42,7 @@ func openDirectories(dir string) (*tenantDirs, error) {
 	if err != nil {
 		return nil, fmt.Errorf("tenants' directory: %w", err)
 	}
-	if err := makeDir(base, traversableMode); err != nil {
+	if err := makeDir(base, traverseOnlyDirMode); err != nil {
 		return nil, fmt.Errorf("tenants' directory: %w", err)
 	}
 	return &tenantDirs{base}, nil
@@ -61,7 +61,7 @@ func (d *tenantDirs) prepare(id bulkhead.TenantID, logID uint64) (string, error)
 		return "", fmt.Errorf("directory of tenant %q: invalid name", id)
 	}
 	dir := filepath.Join(d.baseDir, string(id))
-	if err := makeDir(dir, traversableMode); err != nil {
+	if err := makeDir(dir, traverseOnlyDirMode); err != nil {
 		return "", fmt.Errorf("directory of tenant %s: %w", id, err)
 	}
 	if err := assignDirToJournal(dir, logID); err != nil {
@@ -73,7 +73,7 @@ func (d *tenantDirs) prepare(id bulkhead.TenantID, logID uint64) (string, error)
 // assignDirToJournal records that the tenant directory dir holds the journal with the ID logID. It first deletes
 // the data of a journal with any other ID.
 func assignDirToJournal(dir string, logID uint64) error {
-	path := filepath.Join(dir, logIDFile)
+	path := filepath.Join(dir, journalIDFile)
 	want := strconv.FormatUint(logID, 10)
 	stored, err := os.ReadFile(path)
 	switch {
@@ -87,7 +87,7 @@ func assignDirToJournal(dir string, logID uint64) error {
 
 	// A corrupt ID file must not be mistaken for the ID of another journal, or the data would be deleted.
 	if _, err := strconv.ParseUint(string(stored), 10, 64); err != nil {
-		return fmt.Errorf("file %s is damaged: %w", logIDFile, err)
+		return fmt.Errorf("file %s is damaged: %w", journalIDFile, err)
 	}
 	for _, name := range []string{dataSubdir, uncommittedUsageMarkerFile, epochFile} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
@@ -104,7 +104,7 @@ func (d *tenantDirs) holdsJournal(id bulkhead.TenantID, logID uint64) bool {
 
 // storedJournalID returns the ID of the journal in the tenant's directory as text, or "" if there is none.
 func (d *tenantDirs) storedJournalID(id bulkhead.TenantID) string {
-	stored, err := os.ReadFile(d.path(id, logIDFile))
+	stored, err := os.ReadFile(d.path(id, journalIDFile))
 	if err != nil {
 		return ""
 	}

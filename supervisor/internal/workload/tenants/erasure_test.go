@@ -57,7 +57,7 @@ func (n *managerFixture) eraseFiles() error {
 	return n.EraseFiles(ctx, "acme")
 }
 
-func TestEraseFilesEndsTheWorkerAndLeavesNothing(t *testing.T) {
+func TestErasingTenantFilesKillsItsWorkerAndLeavesNoFiles(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	handle := n.acquire()
 	journal := filepath.Join(n.dir, "tenants", "acme", dataSubdir, "journal")
@@ -131,7 +131,7 @@ func TestEraseFilesSparesNewTenantWithSameName(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.apply(tenantObject("acme"))
-	n.assignToSelf()
+	n.assignTenantToLocalNode()
 	n.Sync()
 	handle := n.acquire()
 	second, _ := n.cluster.State().View().Tenant("acme")
@@ -186,7 +186,7 @@ func TestDrainCommitsUsageRecordsLeftByEarlierWorkerProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.waitForState(Hibernating)
-	if n.hasUncommittedMarker() {
+	if n.hasUncommittedUsageMarker() {
 		t.Fatal("drained with uncommitted receipts")
 	}
 	// A killed worker leaves this marker file behind.
@@ -205,8 +205,8 @@ func TestDrainCommitsUsageRecordsLeftByEarlierWorkerProcess(t *testing.T) {
 	if err := n.Drain(t.Context(), "acme"); err != nil {
 		t.Fatal(err)
 	}
-	if st := n.waitForState(Hibernating); n.hasUncommittedMarker() || st.Counts.Starts != 2 {
-		t.Fatalf("after the drain: %+v, uncommitted %v", st, n.hasUncommittedMarker())
+	if st := n.waitForState(Hibernating); n.hasUncommittedUsageMarker() || st.Counts.Starts != 2 {
+		t.Fatalf("after the drain: %+v, uncommitted %v", st, n.hasUncommittedUsageMarker())
 	}
 	if err := n.Drain(t.Context(), "nobody"); err != nil {
 		t.Errorf("a tenant that is gone: %v", err)

@@ -20,18 +20,18 @@ var (
 
 // Errors for clients whose request may succeed on another node, or on this node a little later.
 var (
-	errMoved          = retryableError(bulkhead.CodeTenantMoved, "The tenant is served by another node. Try again.")
-	errMoving         = retryableError(bulkhead.CodeTenantMoving, "The tenant is moving to another node. Try again.")
-	errNoLease        = retryableError(bulkhead.CodeNoLease, "This node is cut off from its cluster. Try again.")
-	errShuttingDown   = retryableError(bulkhead.CodeShuttingDown, "The gateway is shutting down. Try again.")
-	errTooManyWaiting = retryableError(bulkhead.CodeWorkerStarting,
+	errTenantMoved            = retryableError(bulkhead.CodeTenantMoved, "The tenant is served by another node. Try again.")
+	errTenantMoving           = retryableError(bulkhead.CodeTenantMoving, "The tenant is moving to another node. Try again.")
+	errNoLease                = retryableError(bulkhead.CodeNoLease, "This node is cut off from its cluster. Try again.")
+	errShuttingDown           = retryableError(bulkhead.CodeShuttingDown, "The gateway is shutting down. Try again.")
+	errTooManyWaitingRequests = retryableError(bulkhead.CodeWorkerStarting,
 		"Too many requests are waiting for the tenant's worker to start. Try again.")
 )
 
 // Errors for clients whose request will not succeed on a retry.
 var (
-	errSuspended = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
-	errErased    = bulkhead.NewError(bulkhead.CodeTenantErased, "The tenant's data is being destroyed.")
+	errSuspended    = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
+	errTenantErased = bulkhead.NewError(bulkhead.CodeTenantErased, "The tenant's data is being destroyed.")
 )
 
 // retryableError returns an error of kind Unavailable that asks the client to retry after a second.

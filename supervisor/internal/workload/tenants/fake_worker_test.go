@@ -46,7 +46,7 @@ type fakeWorker struct {
 	start          control.Start
 	key            ed25519.PrivateKey
 	epoch          bulkhead.Epoch
-	seq            uint64
+	lastReceiptSeq uint64
 	merkleFrontier receipt.Frontier
 	configRev      atomic.Uint64
 	ackedSeqs      chan uint64
@@ -104,7 +104,7 @@ func (p *fakeWorker) handshake() int {
 	if _, err := receive(p, control.TypeServe, &serve); err != nil {
 		return 12
 	}
-	p.epoch, p.seq = serve.Epoch, serve.AppliedSeq
+	p.epoch, p.lastReceiptSeq = serve.Epoch, serve.AppliedSeq
 	p.replica = os.NewFile(control.FDReplica, "replica")
 	if serve.Replicated != (p.mode == "replicated") {
 		return 17
@@ -159,7 +159,7 @@ func (p *fakeWorker) serve() int {
 			if p.mode == "ignores-drain" {
 				continue
 			}
-			p.conn.Send(control.TypeDrained, control.Drained{HeadSeq: p.seq})
+			p.conn.Send(control.TypeDrained, control.Drained{HeadSeq: p.lastReceiptSeq})
 			return 0
 		}
 	}
@@ -225,10 +225,10 @@ func (p *fakeWorker) queryHandler() http.Handler {
 
 // sendReceipt sends the supervisor a batch with one usage receipt.
 func (p *fakeWorker) sendReceipt() {
-	p.seq++
+	p.lastReceiptSeq++
 	now := time.Now()
 	r := receipt.Receipt{
-		Tenant: p.start.Tenant, Seq: p.seq, Epoch: p.epoch, Request: bulkhead.NewRequestID(now), Attempt: 1, Final: true,
+		Tenant: p.start.Tenant, Seq: p.lastReceiptSeq, Epoch: p.epoch, Request: bulkhead.NewRequestID(now), Attempt: 1, Final: true,
 		Outcome: bulkhead.Served, Status: 200, StartedAt: now.UnixMilli(), SettledAt: now.UnixMilli(), Day: now.UTC().Format(time.DateOnly),
 		Endpoint: "chat/completions", Model: "fast", Provider: "main", Usage: bulkhead.Usage{Input: 10, Output: 5},
 		Cost: 15, Currency: "USD", PriceBook: "default@1", Salt: strings.Repeat("0a", 16),
@@ -236,7 +236,7 @@ func (p *fakeWorker) sendReceipt() {
 	line := r.AppendJSON(nil)
 	p.merkleFrontier.Append(receipt.LeafHash(line))
 	raw, err := receipt.SignBatch(&receipt.Batch{
-		Tenant: r.Tenant, Epoch: r.Epoch, From: p.seq, To: p.seq, Leaves: [][]byte{line},
+		Tenant: r.Tenant, Epoch: r.Epoch, From: p.lastReceiptSeq, To: p.lastReceiptSeq, Leaves: [][]byte{line},
 		TreeSize: p.merkleFrontier.Size(), Root: p.merkleFrontier.Root(),
 	}, p.key)
 	if err != nil {

@@ -21,7 +21,7 @@ func TestStaleSocketsAreRemovedAndSocketPathsFitTheUnixLengthLimit(t *testing.T)
 	for _, name := range []string{"1.r", "2.q", "kept"} {
 		os.WriteFile(filepath.Join(dir, name), nil, 0o600)
 	}
-	names, err := newSocketNames(dir)
+	names, err := newSocketPathGenerator(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestStaleSocketsAreRemovedAndSocketPathsFitTheUnixLengthLimit(t *testing.T)
 	if st, _ := os.Stat(dir); st.Mode().Perm() != 0o700 || len(left) != 1 {
 		t.Fatalf("mode %v, left %v", st.Mode(), left)
 	}
-	names.lastNumber.Store(1<<64 - 2)
+	names.lastSocketNumber.Store(1<<64 - 2)
 	r, q := names.next()
 	for _, path := range []string{r, q} {
 		f, err := listen(path)
@@ -38,7 +38,7 @@ func TestStaleSocketsAreRemovedAndSocketPathsFitTheUnixLengthLimit(t *testing.T)
 		}
 		f.Close()
 	}
-	if _, err := newSocketNames("/" + strings.Repeat("x", maxSocketPathBytes)); err == nil {
+	if _, err := newSocketPathGenerator("/" + strings.Repeat("x", maxSocketPathBytes)); err == nil {
 		t.Fatal("a path that cannot be bound was accepted")
 	}
 }
@@ -78,7 +78,7 @@ func TestRecreatedTenantDoesNotSeeOldData(t *testing.T) {
 	if _, err := os.Stat(write(2)); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("the new tenant sees the old one's data: %v", err)
 	}
-	slot := filepath.Join(filepath.Dir(filepath.Dir(old)), logIDFile)
+	slot := filepath.Join(filepath.Dir(filepath.Dir(old)), journalIDFile)
 	if err := os.WriteFile(slot, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -56,25 +56,25 @@ func (c *memoryCluster) Propose(_ context.Context, cmd command.Command) (any, er
 	return c.st.Apply(c.raftIndex, env)
 }
 
-// binarySpawner starts the test binary as a fakeWorker. The field mode selects how that worker behaves.
-type binarySpawner struct {
+// testBinarySpawner starts the test binary as a fakeWorker. The field mode selects how that worker behaves.
+type testBinarySpawner struct {
 	mu      sync.Mutex
 	mode    string
-	running []*binaryProcess
+	running []*testBinaryProcess
 }
 
-type binaryProcess struct {
+type testBinaryProcess struct {
 	cmd  *exec.Cmd
 	done chan struct{}
 }
 
-func (s *binarySpawner) setMode(mode string) {
+func (s *testBinarySpawner) setMode(mode string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mode = mode
 }
 
-func (s *binarySpawner) Worker(_ context.Context, spec WorkerSpec) (Process, error) {
+func (s *testBinarySpawner) Worker(_ context.Context, spec WorkerSpec) (Process, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mode == "unspawnable" {
@@ -88,7 +88,7 @@ func (s *binarySpawner) Worker(_ context.Context, spec WorkerSpec) (Process, err
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &binaryProcess{cmd, make(chan struct{})}
+	p := &testBinaryProcess{cmd, make(chan struct{})}
 	go func() {
 		cmd.Wait()
 		close(p.done)
@@ -97,30 +97,30 @@ func (s *binarySpawner) Worker(_ context.Context, spec WorkerSpec) (Process, err
 	return p, nil
 }
 
-func (s *binarySpawner) Plugin(context.Context, PluginSpec) (Plugin, error) {
+func (s *testBinarySpawner) Plugin(context.Context, PluginSpec) (Plugin, error) {
 	return nil, os.ErrNotExist
 }
 
-func (s *binarySpawner) lastProcess() *binaryProcess {
+func (s *testBinarySpawner) lastProcess() *testBinaryProcess {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.running[len(s.running)-1]
 }
 
-func (p *binaryProcess) PID() int              { return p.cmd.Process.Pid }
-func (p *binaryProcess) Done() <-chan struct{} { return p.done }
-func (p *binaryProcess) Exit() string          { <-p.done; return p.cmd.ProcessState.String() }
-func (p *binaryProcess) Kill()                 { p.cmd.Process.Kill() }
-func (p *binaryProcess) Ready()                {}
+func (p *testBinaryProcess) PID() int              { return p.cmd.Process.Pid }
+func (p *testBinaryProcess) Done() <-chan struct{} { return p.done }
+func (p *testBinaryProcess) Exit() string          { <-p.done; return p.cmd.ProcessState.String() }
+func (p *testBinaryProcess) Kill()                 { p.cmd.Process.Kill() }
+func (p *testBinaryProcess) Ready()                {}
 
 // managerFixture is a Manager on node n1 with the tenant acme. Only Raft and the sandbox are faked.
 type managerFixture struct {
 	*testing.T
 	*Manager
 	cluster *memoryCluster
-	spawner *binarySpawner
+	spawner *testBinarySpawner
 	box     *seal.Box
-	ring    *shares.Ring
+	keyRing *shares.Ring
 	shares  *shares.Store
 	logs    *observer.ObservedLogs
 	dir     string
@@ -134,38 +134,38 @@ func newManagerFixture(t *testing.T, cfg Config, objects ...manifest.Object) *ma
 		t.Fatal(err)
 	}
 	n := &managerFixture{
-		T: t, cluster: &memoryCluster{st: state.New()}, spawner: &binarySpawner{mode: "good"}, box: box, dir: t.TempDir(),
+		T: t, cluster: &memoryCluster{st: state.New()}, spawner: &testBinarySpawner{mode: "good"}, box: box, dir: t.TempDir(),
 	}
 	n.ledger = ledger.NewLedger(n.cluster)
-	n.openShares()
+	n.openKeyRing()
 	n.propose(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: testMember("n1")})
 	n.apply(append([]manifest.Object{tenantObject("acme")}, objects...)...)
-	n.assignToSelf()
+	n.assignTenantToLocalNode()
 	n.openManager(cfg)
 	return n
 }
 
-// openShares creates the key ring that protects the tenants' data keys. It stores its files in the fixture's
+// openKeyRing creates the key ring that protects the tenants' data keys. It stores its files in the fixture's
 // directory.
-func (n *managerFixture) openShares() {
+func (n *managerFixture) openKeyRing() {
 	n.Helper()
 	store, err := shares.Open(filepath.Join(n.dir, "shares"), nil)
 	if err != nil {
 		n.Fatal(err)
 	}
 	n.Cleanup(func() { store.Close() })
-	exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: n.cluster, Peers: acceptingPeers{}})
+	exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: n.cluster, Peers: alwaysSucceedingPeers{}})
 	if err != nil {
 		n.Fatal(err)
 	}
 	n.Cleanup(exchange.Close)
-	n.shares, n.ring = store, shares.NewRing(n.box, exchange)
+	n.shares, n.keyRing = store, shares.NewRing(n.box, exchange)
 }
 
-// acceptingPeers simulates other nodes that accept every call.
-type acceptingPeers struct{}
+// alwaysSucceedingPeers simulates other nodes that accept every call.
+type alwaysSucceedingPeers struct{}
 
-func (acceptingPeers) Call(context.Context, string, string, any, any) error { return nil }
+func (alwaysSucceedingPeers) Call(context.Context, string, string, any, any) error { return nil }
 
 // openManager creates a new Manager on the same directory, as a restarted supervisor does.
 func (n *managerFixture) openManager(cfg Config) {
@@ -185,7 +185,7 @@ func (n *managerFixture) openManager(cfg Config) {
 	if cfg.Page == nil {
 		cfg.Page = newLeasePage(n.T)
 	}
-	m, err := New(cfg, n.cluster, n.ring, n.spawner, n.ledger)
+	m, err := New(cfg, n.cluster, n.keyRing, n.spawner, n.ledger)
 	if err != nil {
 		n.Fatal(err)
 	}
@@ -216,14 +216,14 @@ func tenantObject(name string) manifest.Object {
 	return manifest.Object{Ref: ref(manifest.KindTenant, "", name), Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}}
 }
 
-// assignToSelf assigns the new tenant acme to this node, as the controller would.
-func (n *managerFixture) assignToSelf() {
+// assignTenantToLocalNode assigns the new tenant acme to this node, as the controller would.
+func (n *managerFixture) assignTenantToLocalNode() {
 	n.Helper()
 	n.propose(&command.Assign{Moves: []command.Move{{Tenant: "acme", To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "r-n1"}}}}})
 }
 
-// changeOwner changes the owner of the test tenant acme, to cause a configuration change, and returns the new revision.
-func (n *managerFixture) changeOwner() uint64 {
+// changeTenantOwner changes the owner of the test tenant acme, to cause a configuration change, and returns the new revision.
+func (n *managerFixture) changeTenantOwner() uint64 {
 	n.Helper()
 	object := tenantObject("acme")
 	object.Spec.(*manifest.Tenant).Owner = "other@bank.example"
@@ -328,7 +328,7 @@ func (n *managerFixture) waitForExit(l *WorkerHandle) {
 	}
 }
 
-func (n *managerFixture) hasUncommittedMarker() bool {
+func (n *managerFixture) hasUncommittedUsageMarker() bool {
 	_, err := os.Stat(filepath.Join(n.dir, "tenants", "acme", uncommittedUsageMarkerFile))
 	return err == nil
 }

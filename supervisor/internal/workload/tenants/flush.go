@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// flushSkipPeriodAfterTimeout is how long Flush skips a worker that did not respond in time.
-const flushSkipPeriodAfterTimeout = 10 * time.Second
+// usageFlushCooldownAfterTimeout is how long Flush skips a worker that did not respond in time.
+const usageFlushCooldownAfterTimeout = 10 * time.Second
 
 // Flush makes the running workers of the given tenants (nil means all) send their receipts now. It
 // returns the sequence number of each worker's last receipt, which the ledger commits soon after. It
@@ -30,7 +30,7 @@ func (m *Manager) Flush(ctx context.Context, tenants []bulkhead.TenantID) map[bu
 			continue
 		}
 		flushes.Go(func() {
-			seq := entry.lifecycle.flush(ctx)
+			seq := entry.lifecycle.flushUsage(ctx)
 			mu.Lock()
 			defer mu.Unlock()
 			lastSeqs[id] = seq
@@ -40,44 +40,44 @@ func (m *Manager) Flush(ctx context.Context, tenants []bulkhead.TenantID) map[bu
 	return lastSeqs
 }
 
-// flush makes the tenant's running worker send its pending usage receipts, and returns the sequence number of
+// flushUsage makes the tenant's running worker send its pending usage receipts, and returns the sequence number of
 // the last one; see Manager.Flush.
-func (l *lifecycle) flush(ctx context.Context) (lastSeq uint64) {
+func (l *lifecycle) flushUsage(ctx context.Context) (lastSeq uint64) {
 	began := time.Now()
-	inst, cachedSeq := l.instanceToFlush()
+	inst, cachedSeq := l.processWithUnflushedUsage()
 	if inst == nil {
 		return cachedSeq
 	}
 
-	lastSeq, err := requestFlush(ctx, inst.process)
+	lastSeq, err := requestUsageFlush(ctx, inst.process)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
-		inst.flushedAt, inst.flushedSeq = began, lastSeq
+		inst.usageFlushedAt, inst.lastFlushedReceiptSeq = began, lastSeq
 	} else if ctx.Err() != nil {
 		inst.flushTimedOutAt = time.Now()
 	}
 	return lastSeq
 }
 
-// instanceToFlush returns the current worker process if it should be asked for pending usage receipts.
+// processWithUnflushedUsage returns the current worker process if it should be asked for pending usage receipts.
 // Otherwise it returns nil and the sequence number that flush should report without asking.
-func (l *lifecycle) instanceToFlush() (inst *instance, cachedSeq uint64) {
+func (l *lifecycle) processWithUnflushedUsage() (inst *workerInstance, cachedSeq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	inst = l.instance
-	if inst == nil || time.Since(inst.flushTimedOutAt) < flushSkipPeriodAfterTimeout {
+	if inst == nil || time.Since(inst.flushTimedOutAt) < usageFlushCooldownAfterTimeout {
 		return nil, 0
 	}
-	if inst.openHandles == 0 && inst.idleSince.Before(inst.flushedAt) {
-		return nil, inst.flushedSeq
+	if inst.openHandles == 0 && inst.idleSince.Before(inst.usageFlushedAt) {
+		return nil, inst.lastFlushedReceiptSeq
 	}
 	return inst, 0
 }
 
-// requestFlush asks the process to send its receipts, and returns the sequence number of the last one.
-func requestFlush(ctx context.Context, proc process) (lastSeq uint64, err error) {
+// requestUsageFlush asks the process to send its receipts, and returns the sequence number of the last one.
+func requestUsageFlush(ctx context.Context, proc process) (lastSeq uint64, err error) {
 	const maxResponseBytes = 32 // the response is only a decimal sequence number
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://worker/flush", nil)
 	if err != nil {

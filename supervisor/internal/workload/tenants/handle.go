@@ -14,7 +14,7 @@ import (
 // process. After that process has exited, the handle can only be released.
 type WorkerHandle struct {
 	lifecycle *lifecycle
-	instance  *instance
+	instance  *workerInstance
 	released  atomic.Bool
 }
 
@@ -61,7 +61,7 @@ func (l *lifecycle) acquire(ctx context.Context) (*WorkerHandle, error) {
 	}
 
 	if !l.addWaitingRequests(1) {
-		return nil, errTooManyWaiting
+		return nil, errTooManyWaitingRequests
 	}
 	defer l.addWaitingRequests(-1)
 	for handle == nil && err == nil {
@@ -104,16 +104,16 @@ func (l *lifecycle) refusalReasonLocked() error {
 	switch {
 	case l.shuttingDown:
 		return errShuttingDown
-	case l.erased:
-		return errErased
+	case l.tenantBeingErased:
+		return errTenantErased
 	case l.suspended:
 		return errSuspended
 	case l.assignedElsewhere:
-		return errMoved
+		return errTenantMoved
 	case l.leaseLost:
 		return errNoLease
-	case time.Now().Before(l.movingUntil):
-		return errMoving
+	case time.Now().Before(l.refuseForMigrationUntil):
+		return errTenantMoving
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (l *lifecycle) addWaitingRequests(delta int) bool {
 }
 
 // release records that one handle of inst was released.
-func (l *lifecycle) release(inst *instance) {
+func (l *lifecycle) release(inst *workerInstance) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	inst.openHandles--
@@ -144,7 +144,7 @@ func (l *lifecycle) release(inst *instance) {
 	}
 }
 
-// notifyIdleLocked wakes stopForMove if it is waiting for the running requests to finish.
+// notifyIdleLocked wakes stopForMigration if it is waiting for the running requests to finish.
 func (l *lifecycle) notifyIdleLocked() {
 	if l.becameIdle != nil {
 		close(l.becameIdle)

@@ -14,10 +14,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// maxEpochAttempts limits how many epochs (fencing numbers for a tenant's journal) one worker start may try.
+// maxJournalTakeoverAttempts limits how many epochs (fencing numbers for a tenant's journal) one worker start may try.
 // Another attempt is needed whenever a replica has already accepted a higher epoch. The limit exceeds the
 // number of replicas, so each can refuse once.
-const maxEpochAttempts = 8
+const maxJournalTakeoverAttempts = 8
 
 // handshake exchanges the first messages with a new process, until the process is ready:
 //
@@ -102,7 +102,7 @@ func (w *worker) takeOverJournal(ctx context.Context, publicKey []byte, onEpoch 
 		}
 		serve.Replicated, err = w.startReplication(ctx, serve.Epoch)
 		superseded, ok := errors.AsType[*EpochSupersededError](err)
-		if !ok || superseded.Promised < serve.Epoch || attempt == maxEpochAttempts {
+		if !ok || superseded.Promised < serve.Epoch || attempt == maxJournalTakeoverAttempts {
 			return serve, err
 		}
 
@@ -183,7 +183,7 @@ func (w *worker) waitForMessage(ctx context.Context, want control.Type) ([]byte,
 	}
 }
 
-// queueReceiptBatch passes a batch of receipts to commitBatches during the handshake.
+// queueReceiptBatch passes a batch of receipts to commitReceiptBatches during the handshake.
 func (w *worker) queueReceiptBatch(ctx context.Context, batch []byte) error {
 	select {
 	case w.receiptBatches <- batch:
@@ -209,7 +209,7 @@ func (w *worker) explainSendError(sendErr error) error {
 	select {
 	case <-w.process.Done():
 		return fmt.Errorf("worker ended: %s", w.process.Exit())
-	case <-time.After(exitGrace):
+	case <-time.After(workerExitGracePeriod):
 		return sendErr
 	}
 }

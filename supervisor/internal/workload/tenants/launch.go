@@ -17,14 +17,14 @@ import (
 
 // launchEnv holds the dependencies of a worker. It is shared by all tenants of a node.
 type launchEnv struct {
-	cfg       *Config
-	cluster   Cluster
-	keys      KeyRing
-	spawner   Spawner
-	ledger    Ledger
-	dirs      *tenantDirs
-	sockets   *socketNames
-	leasePage *os.File // read-only; passed to every worker
+	cfg               *Config
+	cluster           Cluster
+	keys              KeyRing
+	spawner           Spawner
+	ledger            Ledger
+	dirs              *tenantDirs
+	sockets           *socketPathGenerator
+	leaseSharedMemory *os.File // read-only; passed to every worker
 }
 
 // launch starts a worker and completes the handshake with it. After an error no process is left. launch
@@ -104,7 +104,7 @@ func propose[T any](ctx context.Context, cluster Cluster, cmd command.Command) (
 
 // spawn starts the worker's process and the goroutines that serve it.
 func (e *launchEnv) spawn(ctx context.Context, tenant state.Tenant, dir string, broker *egress.Tenant) (*worker, error) {
-	spec := WorkerSpec{Tenant: tenant.ID, Slot: tenant.Slot, Dir: dir, Lease: e.leasePage}
+	spec := WorkerSpec{Tenant: tenant.ID, Slot: tenant.Slot, Dir: dir, Lease: e.leaseSharedMemory}
 	channels, err := openWorkerConns(&spec, e.sockets, e.cfg.SendTimeout)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (e *launchEnv) spawn(ctx context.Context, tenant state.Tenant, dir string, 
 
 	w := newWorker(e, tenant.ID, proc, channels, broker)
 	w.tasks.Go(w.readMessages)
-	w.tasks.Go(w.commitBatches)
+	w.tasks.Go(w.commitReceiptBatches)
 	w.tasks.Go(w.serveEgress)
 	w.tasks.Go(func() { relayLog(channels.log, w.log) })
 	if e.cfg.Archive != nil {

@@ -76,8 +76,8 @@ type process interface {
 type lifecycleHost interface {
 	// start starts a process and returns it when it is ready.
 	start(ctx context.Context, id bulkhead.TenantID) (process, error)
-	// goTracked runs f in a goroutine that Manager.Close waits for.
-	goTracked(f func())
+	// startTrackedGoroutine runs f in a goroutine that Manager.Close waits for.
+	startTrackedGoroutine(f func())
 	// idleTimeout returns how long the tenant's worker may be idle before it hibernates; 0 means forever.
 	idleTimeout(id bulkhead.TenantID) time.Duration
 	// config returns the Manager's configuration.
@@ -96,24 +96,24 @@ type lifecycle struct {
 	stateSince time.Time     // time of the last transition
 	changed    chan struct{} // closed and replaced at every transition
 
-	instance    *instance // the current process while Serving or Draining, otherwise nil
-	cancelStart func()    // cancels the start while Starting
+	instance    *workerInstance // the current process while Serving or Draining, otherwise nil
+	cancelStart func()          // cancels the start while Starting
 	// In the state Starting, the time at which the start began; afterwards, the time at which the process became
 	// ready.
 	startedAt        time.Time
 	epoch            bulkhead.Epoch // epoch of the current or starting process; 0 until it has begun one
 	timer            *time.Timer    // idle timer while Serving, backoff while BackingOff, recovery while Crashed
 	waitingRequests  int            // number of requests that wait for the process
-	becameIdle       chan struct{}  // closed when the last handle is released; nil unless stopForMove waits for that
+	becameIdle       chan struct{}  // closed when the last handle is released; nil unless stopForMigration waits for that
 	restartAfterExit bool           // start a new process as soon as the draining one has exited
 
 	// Reasons why the tenant may not be served here; see refusalReasonLocked.
-	suspended         bool      // an operator has suspended the tenant
-	shuttingDown      bool      // the supervisor is stopping
-	assignedElsewhere bool      // the tenant is not assigned to this node
-	leaseLost         bool      // this node has no lease
-	erased            bool      // the tenant's data is being destroyed
-	movingUntil       time.Time // requests are refused until this time, because the tenant is about to move
+	suspended               bool      // an operator has suspended the tenant
+	shuttingDown            bool      // the supervisor is stopping
+	assignedElsewhere       bool      // the tenant is not assigned to this node
+	leaseLost               bool      // this node has no lease
+	tenantBeingErased       bool      // the tenant's data is being destroyed
+	refuseForMigrationUntil time.Time // requests are refused until this time, because the tenant is about to move
 
 	// The following fields track crashes and failed starts of the worker.
 	backoff                    restartBackoff
@@ -127,16 +127,16 @@ type lifecycle struct {
 	billedGPUSliceTime map[string]time.Duration
 }
 
-// instance is one worker process of a tenant, with its count of open handles and the result of its last usage
+// workerInstance is one worker process of a tenant, with its count of open handles and the result of its last usage
 // flush. The fields are guarded by lifecycle.mu.
-type instance struct {
+type workerInstance struct {
 	process     process
 	openHandles int       // number of WorkerHandles that are not released
 	idleSince   time.Time // when openHandles last dropped to 0
 
-	flushedAt       time.Time // when the last successful flush began
-	flushedSeq      uint64    // sequence number of the last usage receipt as of the last successful flush
-	flushTimedOutAt time.Time // when a flush last timed out
+	usageFlushedAt        time.Time // when the last successful flush began
+	lastFlushedReceiptSeq uint64    // sequence number of the last usage receipt as of the last successful flush
+	flushTimedOutAt       time.Time // when a flush last timed out
 }
 
 func newLifecycle(id bulkhead.TenantID, host lifecycleHost, log *zap.Logger) *lifecycle {
@@ -205,7 +205,7 @@ func (l *lifecycle) startLocked() {
 	l.epoch = 0
 	l.restartAfterExit = false
 	l.counts.Starts++
-	l.host.goTracked(func() {
+	l.host.startTrackedGoroutine(func() {
 		defer cancel()
 		l.runProcess(ctx)
 	})
@@ -236,12 +236,12 @@ func (l *lifecycle) setEpoch(epoch bulkhead.Epoch) {
 func (l *lifecycle) onReady(proc process) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.instance = &instance{process: proc, idleSince: time.Now()}
+	l.instance = &workerInstance{process: proc, idleSince: time.Now()}
 	l.transitionLocked(Serving, zap.Duration("took", time.Since(l.startedAt)))
 	l.startedAt = time.Now()
 
 	switch {
-	case l.assignedElsewhere || l.leaseLost || l.erased:
+	case l.assignedElsewhere || l.leaseLost || l.tenantBeingErased:
 		l.killLocked()
 	case l.refusalReasonLocked() != nil:
 		l.drainLocked(l.host.config().SuspendGrace)
@@ -296,7 +296,7 @@ func (l *lifecycle) setIdleTimerLocked(delay time.Duration) {
 
 // onIdleTimer drains the worker if it has been idle for the idle timeout, and otherwise sets the timer
 // again. Requests do not reset the timer, which keeps them cheap.
-func (l *lifecycle) onIdleTimer(inst *instance) {
+func (l *lifecycle) onIdleTimer(inst *workerInstance) {
 	timeout := l.host.idleTimeout(l.id)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -25,7 +25,7 @@ func TestWorkerIsKilledWhileNodeMayNotServeTenant(t *testing.T) {
 		set  func(*lifecycle, bool)
 		code *bulkhead.Error
 	}{
-		"assigned elsewhere": {(*lifecycle).setAssignedElsewhere, errMoved},
+		"assigned elsewhere": {(*lifecycle).setAssignedElsewhere, errTenantMoved},
 		"no lease":           {(*lifecycle).setLeaseLost, errNoLease},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestProcessThatBecomesReadyAfterLeaseLossIsKilled(t *testing.T) {
 	})
 }
 
-func TestFencingKillsOnlyWorkersOlderThanTheGivenEpoch(t *testing.T) {
+func TestFencingKillsOnlyWorkersWithALowerFencingToken(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		fence := func(epoch bulkhead.Epoch, want State) {
 			l.Helper()
@@ -164,7 +164,7 @@ func TestMovingTenantToAnotherNodeWaitsUntilNoRequestIsRunning(t *testing.T) {
 		defer cancel()
 		done := make(chan struct{})
 		go func() {
-			l.stopForMove(ctx)
+			l.stopForMigration(ctx)
 			close(done)
 		}()
 		l.requireState(Serving)
@@ -176,16 +176,16 @@ func TestMovingTenantToAnotherNodeWaitsUntilNoRequestIsRunning(t *testing.T) {
 		l.requireState(Serving)
 		second.Release()
 		l.requireState(Draining)
-		l.requireRefusal(errMoving)
+		l.requireRefusal(errTenantMoving)
 		if d := <-s.process.drainTimeouts; d != l.host.cfg.SuspendGrace {
 			t.Errorf("grace %v", d)
 		}
 		s.process.exit(nil)
 		<-done
 		l.requireState(Hibernating)
-		l.requireRefusal(errMoving)
+		l.requireRefusal(errTenantMoving)
 		l.setAssignedElsewhere(true)
-		l.requireRefusal(errMoved)
+		l.requireRefusal(errTenantMoved)
 		l.setAssignedElsewhere(false) // the tenant moves back
 		l.wake()
 		s = l.requireStart()
@@ -209,7 +209,7 @@ func TestTenantMigrationStopsWorkerAtDeadlineAndServesAgainIfNotCompleted(t *tes
 		defer cancel()
 		start, done := time.Now(), make(chan struct{})
 		go func() {
-			l.stopForMove(ctx)
+			l.stopForMigration(ctx)
 			close(done)
 		}()
 		<-s.process.drainTimeouts
@@ -218,8 +218,8 @@ func TestTenantMigrationStopsWorkerAtDeadlineAndServesAgainIfNotCompleted(t *tes
 		}
 		s.process.exit(nil)
 		<-done
-		l.requireRefusal(errMoving)
-		time.Sleep(moveTimeout)
+		l.requireRefusal(errTenantMoving)
+		time.Sleep(tenantMigrationTimeout)
 		l.wake()
 		l.requireStart().result <- nil
 		l.requireState(Serving)
@@ -241,7 +241,7 @@ func TestStoppingWorkerForMigrationDoesNotHangIfItCrashes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(l.Context(), time.Hour)
 		defer cancel()
 		go func() {
-			l.stopForMove(ctx)
+			l.stopForMigration(ctx)
 			close(done)
 		}()
 		l.requireState(Serving)
@@ -250,6 +250,6 @@ func TestStoppingWorkerForMigrationDoesNotHangIfItCrashes(t *testing.T) {
 		if took := time.Since(start); took != 0 {
 			t.Errorf("took %v", took)
 		}
-		l.requireRefusal(errMoving)
+		l.requireRefusal(errTenantMoving)
 	})
 }

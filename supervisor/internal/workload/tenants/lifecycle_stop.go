@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// moveTimeout is how long requests are refused after Manager.Release. If the tenant is still assigned
+// tenantMigrationTimeout is how long requests are refused after Manager.Release. If the tenant is still assigned
 // to this node then, the move has failed and the tenant is served here again.
-const moveTimeout = 10 * time.Second
+const tenantMigrationTimeout = 10 * time.Second
 
 // drainLocked tells the process, if there is one, to exit within timeout. It cancels a start.
 func (l *lifecycle) drainLocked(timeout time.Duration) {
@@ -121,7 +121,7 @@ func (l *lifecycle) setAssignedElsewhere(elsewhere bool) {
 		return
 	}
 	l.assignedElsewhere = elsewhere
-	l.movingUntil = time.Time{}
+	l.refuseForMigrationUntil = time.Time{}
 	if elsewhere {
 		l.killLocked()
 	}
@@ -142,15 +142,15 @@ func (l *lifecycle) setLeaseLost(lost bool) {
 func (l *lifecycle) setErased(erased bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if erased && !l.erased {
+	if erased && !l.tenantBeingErased {
 		l.killLocked()
 	}
-	l.erased = erased
+	l.tenantBeingErased = erased
 }
 
-// restartAfterRestore replaces the process after an older state was restored, because the ledger would
+// restartAfterSnapshotRestore replaces the process after an older state was restored, because the ledger would
 // reject the receipts of its epoch.
-func (l *lifecycle) restartAfterRestore() {
+func (l *lifecycle) restartAfterSnapshotRestore() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.hasProcessLocked() {
@@ -182,12 +182,12 @@ func (l *lifecycle) killIfEpochOlderThan(ctx context.Context, epoch bulkhead.Epo
 	})
 }
 
-// stopForMove stops the process so that the tenant can move to another node. It keeps serving until no
+// stopForMigration stops the process so that the tenant can move to another node. It keeps serving until no
 // request is running or ctx ends. From then on new requests are refused, and running ones get the
-// grace period of a suspension. stopForMove returns when the process has exited.
-func (l *lifecycle) stopForMove(ctx context.Context) {
+// grace period of a suspension. stopForMigration returns when the process has exited.
+func (l *lifecycle) stopForMigration(ctx context.Context) {
 	for {
-		retry := l.tryStopForMove(ctx.Err() != nil)
+		retry := l.tryStopForMigration(ctx.Err() != nil)
 		if retry == nil {
 			break
 		}
@@ -199,9 +199,9 @@ func (l *lifecycle) stopForMove(ctx context.Context) {
 	_ = l.waitForExit(context.Background()) // needs no timeout, because the worker is killed after its grace period
 }
 
-// tryStopForMove begins to stop the process and returns nil, if no request is running or force is set.
+// tryStopForMigration begins to stop the process and returns nil, if no request is running or force is set.
 // Otherwise it returns a channel that is closed when the caller should try again.
-func (l *lifecycle) tryStopForMove(force bool) (retry <-chan struct{}) {
+func (l *lifecycle) tryStopForMigration(force bool) (retry <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !force && l.state == Starting {
@@ -214,7 +214,7 @@ func (l *lifecycle) tryStopForMove(force bool) (retry <-chan struct{}) {
 		return l.becameIdle
 	}
 
-	l.movingUntil = time.Now().Add(moveTimeout)
+	l.refuseForMigrationUntil = time.Now().Add(tenantMigrationTimeout)
 	l.drainLocked(l.host.config().SuspendGrace)
 	return nil
 }

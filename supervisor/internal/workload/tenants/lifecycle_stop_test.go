@@ -70,7 +70,7 @@ func TestSuspensionStopsWorkerInEveryState(t *testing.T) {
 	}
 }
 
-func TestRequestAfterResumeWaitsForDrainingWorker(t *testing.T) {
+func TestRequestAfterTenantIsUnsuspendedWaitsForOldWorkerToExit(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		_, p := l.startServing()
 		l.setSuspended(true)
@@ -107,7 +107,7 @@ func TestShutdownDrainsWorkerAndRefusesRequests(t *testing.T) {
 	})
 }
 
-func TestReleasingOldHandleDoesNotAffectNewProcess(t *testing.T) {
+func TestReleasingHandleOfExitedWorkerDoesNotAffectItsReplacement(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		old, p := l.startServing()
 		p.exit(errors.New("signal 9"))
@@ -159,6 +159,6 @@ func TestInvalidStateTransitionPanics(t *testing.T) {
 			t.Error("hibernating -> serving did not panic")
 		}
 	}()
-	l := newLifecycle("acme", newFakeHost(), zap.NewNop())
+	l := newLifecycle("acme", newFakeLifecycleHost(), zap.NewNop())
 	l.transitionLocked(Serving)
 }

@@ -14,17 +14,17 @@ import (
 	"go.uber.org/zap"
 )
 
-// fakeHost is a lifecycleHost whose processes the test controls. It runs in a synctest bubble.
-type fakeHost struct {
+// fakeLifecycleHost is a lifecycleHost whose processes the test controls. It runs in a synctest bubble.
+type fakeLifecycleHost struct {
 	cfg              Config
 	idleTimeoutNanos atomic.Int64 // the time.Duration that idleTimeout returns
 
-	starts           chan *fakeStart // receives every start, which the test then completes
+	starts           chan *pendingWorkerStart // receives every start, which the test then completes
 	runningProcesses sync.WaitGroup
 }
 
-// fakeStart is a worker start in progress. The test completes it by sending to result.
-type fakeStart struct {
+// pendingWorkerStart is a worker start in progress. The test completes it by sending to result.
+type pendingWorkerStart struct {
 	ctx     context.Context
 	result  chan error
 	process *fakeProcess
@@ -55,14 +55,14 @@ func (p *fakeProcess) exit(err error) {
 
 var errKilled = errors.New("killed")
 
-func newFakeHost() *fakeHost {
-	n := &fakeHost{cfg: Config{MaxWaiting: 3}.withDefaults(), starts: make(chan *fakeStart, 10)}
+func newFakeLifecycleHost() *fakeLifecycleHost {
+	n := &fakeLifecycleHost{cfg: Config{MaxWaiting: 3}.withDefaults(), starts: make(chan *pendingWorkerStart, 10)}
 	n.idleTimeoutNanos.Store(int64(time.Minute))
 	return n
 }
 
-func (n *fakeHost) start(ctx context.Context, _ bulkhead.TenantID) (process, error) {
-	s := &fakeStart{ctx, make(chan error, 1), &fakeProcess{ended: make(chan struct{}), drainTimeouts: make(chan time.Duration, 10)}}
+func (n *fakeLifecycleHost) start(ctx context.Context, _ bulkhead.TenantID) (process, error) {
+	s := &pendingWorkerStart{ctx, make(chan error, 1), &fakeProcess{ended: make(chan struct{}), drainTimeouts: make(chan time.Duration, 10)}}
 	n.starts <- s
 	select {
 	case err := <-s.result:
@@ -75,16 +75,16 @@ func (n *fakeHost) start(ctx context.Context, _ bulkhead.TenantID) (process, err
 	}
 }
 
-func (n *fakeHost) goTracked(f func()) { n.runningProcesses.Go(f) }
-func (n *fakeHost) idleTimeout(bulkhead.TenantID) time.Duration {
+func (n *fakeLifecycleHost) startTrackedGoroutine(f func()) { n.runningProcesses.Go(f) }
+func (n *fakeLifecycleHost) idleTimeout(bulkhead.TenantID) time.Duration {
 	return time.Duration(n.idleTimeoutNanos.Load())
 }
-func (n *fakeHost) config() *Config { return &n.cfg }
+func (n *fakeLifecycleHost) config() *Config { return &n.cfg }
 
-// lifecycleFixture is the lifecycle of one tenant on a fakeHost.
+// lifecycleFixture is the lifecycle of one tenant on a fakeLifecycleHost.
 type lifecycleFixture struct {
 	*testing.T
-	host *fakeHost
+	host *fakeLifecycleHost
 	*lifecycle
 }
 
@@ -92,7 +92,7 @@ type lifecycleFixture struct {
 func withLifecycle(t *testing.T, f func(l lifecycleFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		n := newFakeHost()
+		n := newFakeLifecycleHost()
 		l := lifecycleFixture{t, n, newLifecycle("acme", n, zap.NewNop())}
 		f(l)
 		synctest.Wait()
@@ -115,7 +115,7 @@ func (l lifecycleFixture) requireState(s State) {
 }
 
 // requireStart returns the start that is in progress, and fails the test if there is none.
-func (l lifecycleFixture) requireStart() *fakeStart {
+func (l lifecycleFixture) requireStart() *pendingWorkerStart {
 	l.Helper()
 	synctest.Wait()
 	select {
@@ -219,7 +219,7 @@ func TestNumberOfWaitingRequestsIsLimited(t *testing.T) {
 	})
 }
 
-func TestIdleWorkerHibernates(t *testing.T) {
+func TestWorkerIsStoppedAfterIdleTimeout(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		handle, p := l.startServing()
 		time.Sleep(10 * time.Minute)
@@ -250,7 +250,7 @@ func TestIdleWorkerHibernates(t *testing.T) {
 	})
 }
 
-func TestZeroIdleTimeoutDisablesHibernation(t *testing.T) {
+func TestZeroIdleTimeoutKeepsIdleWorkerRunning(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		l.host.idleTimeoutNanos.Store(0)
 		handle, _ := l.startServing()

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-func TestRelayLogTruncatesAndSanitizesLines(t *testing.T) {
+func TestForwardedWorkerLogLinesAreTruncatedAndSanitized(t *testing.T) {
 	core, logs := observer.New(zapcore.DebugLevel)
 	long := strings.Repeat("x", 3*maxLogLineBytes)
 	input := "plain\n" + long + "\n" + `{"level":"fatal","msg":"x"}` + "\n" + "\xff\xfe\n" + `{"level":` + "\n\nlast"

@@ -27,10 +27,10 @@ type Manager struct {
 	closed    bool
 	leaseLost bool // true while the node has no lease and may not run workers: from KillAll until Resume
 
-	syncMu       sync.Mutex // serializes Sync and guards the fields below
-	syncedIndex  uint64     // index of the state at the last Sync
-	restoreCount uint64     // number of snapshot restores as of the last Sync, to detect a new one
-	lastFullScan time.Time  // when Sync last checked all tenants for pending work
+	syncMu               sync.Mutex // serializes Sync and guards the fields below
+	syncedRaftIndex      uint64     // index of the state at the last Sync
+	snapshotRestoreCount uint64     // number of snapshot restores as of the last Sync, to detect a new one
+	lastAllTenantsScan   time.Time  // when Sync last checked all tenants for pending work
 }
 
 // tenantEntry holds the state of a tenant that was used on this node. It outlives the tenant's processes.
@@ -46,7 +46,7 @@ func New(cfg Config, cluster Cluster, keys KeyRing, spawner Spawner, ledger Ledg
 	if err != nil {
 		return nil, err
 	}
-	sockets, err := newSocketNames(cfg.SocketDir)
+	sockets, err := newSocketPathGenerator(cfg.SocketDir)
 	if err != nil {
 		return nil, err
 	}
@@ -59,17 +59,17 @@ func New(cfg Config, cluster Cluster, keys KeyRing, spawner Spawner, ledger Ledg
 		cfg:                  cfg,
 		workerStartSemaphore: make(chan struct{}, cfg.ColdStarts),
 		entries:              map[bulkhead.TenantID]*tenantEntry{},
-		restoreCount:         cluster.State().View().RestoreCount(),
+		snapshotRestoreCount: cluster.State().View().RestoreCount(),
 	}
 	m.env = &launchEnv{
-		cfg:       &m.cfg,
-		cluster:   cluster,
-		keys:      keys,
-		spawner:   spawner,
-		ledger:    ledger,
-		dirs:      dirs,
-		sockets:   sockets,
-		leasePage: leasePage,
+		cfg:               &m.cfg,
+		cluster:           cluster,
+		keys:              keys,
+		spawner:           spawner,
+		ledger:            ledger,
+		dirs:              dirs,
+		sockets:           sockets,
+		leaseSharedMemory: leasePage,
 	}
 	return m, nil
 }
@@ -119,7 +119,7 @@ func (m *Manager) Close(ctx context.Context) {
 	m.mu.Lock()
 	m.closed = true
 	m.mu.Unlock()
-	defer m.env.leasePage.Close()
+	defer m.env.leaseSharedMemory.Close()
 
 	shutdownAll := func(timeout time.Duration) {
 		for _, entry := range m.allEntries() {
@@ -215,8 +215,8 @@ func (m *Manager) start(ctx context.Context, id bulkhead.TenantID) (process, err
 	return w, nil
 }
 
-// goTracked implements lifecycleHost.
-func (m *Manager) goTracked(f func()) { m.processes.Go(f) }
+// startTrackedGoroutine implements lifecycleHost.
+func (m *Manager) startTrackedGoroutine(f func()) { m.processes.Go(f) }
 
 // config implements lifecycleHost.
 func (m *Manager) config() *Config { return &m.cfg }

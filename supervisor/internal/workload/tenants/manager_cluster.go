@@ -30,7 +30,7 @@ func (m *Manager) Release(ctx context.Context, id bulkhead.TenantID) error {
 	if err != nil {
 		return err
 	}
-	entry.lifecycle.stopForMove(ctx)
+	entry.lifecycle.stopForMigration(ctx)
 	return nil
 }
 

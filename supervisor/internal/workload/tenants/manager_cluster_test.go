@@ -23,12 +23,12 @@ type fakeReplication struct {
 	calls       []string
 	failoverErr error
 	// Returns the highest epoch (fencing number) that another replica has accepted; may be nil.
-	promisedEpoch func() bulkhead.Epoch
-	fenced        chan error // makes Replicate return an error
+	highestEpochSeenByReplicas func() bulkhead.Epoch
+	replicateErrors            chan error // makes Replicate return an error
 }
 
 func newFakeReplication() *fakeReplication {
-	return &fakeReplication{fenced: make(chan error, 1)}
+	return &fakeReplication{replicateErrors: make(chan error, 1)}
 }
 
 func (c *fakeReplication) record(format string, args ...any) {
@@ -43,8 +43,8 @@ func (c *fakeReplication) Failover(_ context.Context, id bulkhead.TenantID, e bu
 	c.record("failover %s %d", id, e)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.promisedEpoch != nil {
-		if promised := c.promisedEpoch(); promised >= e {
+	if c.highestEpochSeenByReplicas != nil {
+		if promised := c.highestEpochSeenByReplicas(); promised >= e {
 			return fmt.Errorf("failover: %w", &EpochSupersededError{Promised: promised, Err: errors.New("fenced")})
 		}
 	}
@@ -69,7 +69,7 @@ func (c *fakeReplication) Replicate(ctx context.Context, id bulkhead.TenantID, e
 	select {
 	case <-read:
 		return nil
-	case err := <-c.fenced:
+	case err := <-c.replicateErrors:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -146,7 +146,7 @@ func TestWorkerExitsWhenFencedOrReplicationStops(t *testing.T) {
 	c := newFakeReplication()
 	n := newTwoNodeFixture(t, c)
 	l := n.acquire()
-	c.fenced <- errors.New("epoch 2 has begun")
+	c.replicateErrors <- errors.New("epoch 2 has begun")
 	n.waitForExit(l)
 	l.Release()
 	n.waitForCrashes(1)
@@ -178,7 +178,7 @@ func (n *managerFixture) waitForCrashes(times uint64) {
 	}
 }
 
-func TestWorkerDoesNotStartIfFailoverFails(t *testing.T) {
+func TestWorkerDoesNotStartIfTakingOverTheReplicatedJournalFails(t *testing.T) {
 	c := newFakeReplication()
 	c.failoverErr = errors.New("no quorum of replicas")
 	n := newTwoNodeFixture(t, c)
@@ -206,7 +206,7 @@ func TestWorkerIsKilledWhenTenantMovesAwayAndRestartedWhenItMovesBack(t *testing
 	}
 	// The worker is not restarted here, because the tenant's new node commits the remaining usage records.
 	n.waitForState(Hibernating)
-	if !n.hasUncommittedMarker() {
+	if !n.hasUncommittedUsageMarker() {
 		t.Error("the marker was removed although no receipts were committed")
 	}
 	// The other node runs the tenant and then fails.
@@ -232,7 +232,7 @@ func TestRecoveryStartsWorkerOfTenantThatLastRanOnAnotherNode(t *testing.T) {
 	n.waitForState(Serving)
 }
 
-func TestFenceReturnsAfterOlderProcessHasExited(t *testing.T) {
+func TestFencingReturnsOnlyAfterOutdatedWorkerProcessHasExited(t *testing.T) {
 	n := newTwoNodeFixture(t, newFakeReplication())
 	if err := n.Fence(t.Context(), "acme", 9); err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func TestFenceReturnsAfterOlderProcessHasExited(t *testing.T) {
 	}
 }
 
-func TestKillAllRefusesRequestsUntilResume(t *testing.T) {
+func TestRequestsAreRefusedAfterLeaseLossUntilNodeRegainsItsLease(t *testing.T) {
 	n := newTwoNodeFixture(t, newFakeReplication())
 	l := n.acquire()
 	n.KillAll()

@@ -21,19 +21,19 @@ func (m *Manager) Sync() {
 	m.syncMu.Lock()
 	defer m.syncMu.Unlock()
 	view := m.view()
-	if m.restoreCount != view.RestoreCount() {
-		m.restoreCount, m.syncedIndex = view.RestoreCount(), view.Index()
-		m.restartAfterRestore(view)
+	if m.snapshotRestoreCount != view.RestoreCount() {
+		m.snapshotRestoreCount, m.syncedRaftIndex = view.RestoreCount(), view.Index()
+		m.restartWorkersAfterSnapshotRestore(view)
 		return
 	}
 
 	var changed []bulkhead.TenantID
 	platformChanged := false
-	haveHistory := view.Changes(m.syncedIndex, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) {
+	haveHistory := view.Changes(m.syncedRaftIndex, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) {
 		platformChanged = platformChanged || platform
 		changed = append(changed, tenants...)
 	})
-	m.syncedIndex = view.Index()
+	m.syncedRaftIndex = view.Index()
 
 	allChanged := platformChanged || !haveHistory
 	if allChanged {
@@ -48,11 +48,11 @@ func (m *Manager) Sync() {
 		}
 	}
 
-	if allChanged || time.Since(m.lastFullScan) >= allTenantsScanInterval {
-		m.lastFullScan = time.Now()
+	if allChanged || time.Since(m.lastAllTenantsScan) >= allTenantsScanInterval {
+		m.lastAllTenantsScan = time.Now()
 		changed = view.AssignedTo(m.cfg.Node)
 	}
-	m.wakeTenantsWithWork(view, changed)
+	m.startWorkersWithPendingJournalWork(view, changed)
 }
 
 // syncEntry brings one tenant's lifecycle in line with view. A deleted tenant counts as suspended.
@@ -71,11 +71,11 @@ func (m *Manager) syncEntry(entry *tenantEntry, view *state.View) {
 	}
 }
 
-// wakeTenantsWithWork starts the workers that have work to do without a request, among the given
+// startWorkersWithPendingJournalWork starts the workers that have work to do without a request, among the given
 // tenants of this node. A tenant that last ran on another node may have unfinished upstream requests and
 // uncommitted receipts in its journal. A tenant with learners (new, nonvoting replicas) has to copy its
 // journal to them.
-func (m *Manager) wakeTenantsWithWork(view *state.View, ids []bulkhead.TenantID) {
+func (m *Manager) startWorkersWithPendingJournalWork(view *state.View, ids []bulkhead.TenantID) {
 	for _, id := range ids {
 		tenant, ok := view.Tenant(id)
 		if !ok || tenant.Assigned != m.cfg.Node {
@@ -98,8 +98,8 @@ func (m *Manager) wakeTenantsWithWork(view *state.View, ids []bulkhead.TenantID)
 	}
 }
 
-// wakeAll starts the workers of the given tenants. It skips tenants that no longer exist.
-func (m *Manager) wakeAll(ids []bulkhead.TenantID) {
+// startWorkersOfTenants starts the workers of the given tenants. It skips tenants that no longer exist.
+func (m *Manager) startWorkersOfTenants(ids []bulkhead.TenantID) {
 	for _, id := range ids {
 		if entry, err := m.entry(id); err == nil {
 			entry.lifecycle.wake()
@@ -114,9 +114,9 @@ func (m *Manager) Recover() error {
 	if err != nil {
 		return err
 	}
-	m.wakeAll(ids)
+	m.startWorkersOfTenants(ids)
 	view := m.view()
-	m.wakeTenantsWithWork(view, view.AssignedTo(m.cfg.Node))
+	m.startWorkersWithPendingJournalWork(view, view.AssignedTo(m.cfg.Node))
 	return nil
 }
 
@@ -125,10 +125,10 @@ func (m *Manager) Uncommitted() ([]bulkhead.TenantID, error) {
 	return m.env.dirs.tenantsWithUncommittedUsage()
 }
 
-// restartAfterRestore replaces every worker after an older state was restored, because their epochs and
+// restartWorkersAfterSnapshotRestore replaces every worker after an older state was restored, because their epochs and
 // configurations are no longer valid. It also starts the workers of all tenants that ran on this node:
 // their journals contain receipts that the restored ledger lacks.
-func (m *Manager) restartAfterRestore(view *state.View) {
+func (m *Manager) restartWorkersAfterSnapshotRestore(view *state.View) {
 	m.cfg.Log.Warn("an older state was restored; restarting all workers", zap.Uint64("index", view.Index()))
 
 	// First write the files that mark uncommitted usage, so that the workers are still started if the supervisor
@@ -146,11 +146,11 @@ func (m *Manager) restartAfterRestore(view *state.View) {
 	}
 
 	for _, entry := range m.allEntries() {
-		entry.lifecycle.restartAfterRestore()
+		entry.lifecycle.restartAfterSnapshotRestore()
 		m.syncEntry(entry, view)
 	}
-	m.wakeAll(ranHere)
-	m.wakeTenantsWithWork(view, assigned)
+	m.startWorkersOfTenants(ranHere)
+	m.startWorkersWithPendingJournalWork(view, assigned)
 }
 
 // WaitConfig returns when no process of the tenant enforces a configuration older than rev, the index

@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-func TestAcquireStartsAWorker(t *testing.T) {
+func TestRequestingATenantsWorkerStartsItsProcess(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	var handles [5]*WorkerHandle
 	var asking sync.WaitGroup
@@ -38,7 +38,7 @@ func TestAcquireStartsAWorker(t *testing.T) {
 		t.Fatal(err)
 	}
 	record, _ := n.cluster.State().View().Tenant("acme")
-	key, err := n.ring.UnwrapDataKey(t.Context(), "acme", record.DataKey, record.ShareID)
+	key, err := n.keyRing.UnwrapDataKey(t.Context(), "acme", record.DataKey, record.ShareID)
 	if err != nil || string(key) != string(start.DataKey) {
 		t.Fatalf("the worker's data key differs from the stored one: %v", err)
 	}
@@ -84,7 +84,7 @@ func TestKilledWorkerIsBackOnTheNextRequest(t *testing.T) {
 	if s := n.waitForState(Crashed); !strings.Contains(s.LastError, "killed") || s.Counts.Crashes != 1 || s.Counts.StartFailures != 0 {
 		t.Fatalf("status %+v", s)
 	}
-	if !n.hasUncommittedMarker() {
+	if !n.hasUncommittedUsageMarker() {
 		t.Error("the uncommitted marker is missing")
 	}
 	again := n.acquire()
@@ -163,13 +163,13 @@ func TestIdleWorkerEndsCleanly(t *testing.T) {
 	if got := n.mustGet(handle, "/receipt"); got != "1" {
 		t.Fatalf("acknowledged %s", got)
 	}
-	if !n.hasUncommittedMarker() {
+	if !n.hasUncommittedUsageMarker() {
 		t.Fatal("a worker that runs may have receipts")
 	}
 	handle.Release()
 	n.waitForState(Hibernating)
 	n.waitForExit(handle)
-	if n.hasUncommittedMarker() {
+	if n.hasUncommittedUsageMarker() {
 		t.Error("the uncommitted marker remains after a clean exit")
 	}
 	if s, _ := n.Status("acme"); s.Counts.Crashes != 0 {
@@ -191,7 +191,7 @@ func TestWorkerThatIgnoresDrainIsKilled(t *testing.T) {
 	if _, err := n.Acquire(t.Context(), "acme"); bulkhead.AsError(err).Code != "tenant_suspended" {
 		t.Fatalf("got %v", err)
 	}
-	if !n.hasUncommittedMarker() {
+	if !n.hasUncommittedUsageMarker() {
 		t.Error("it did not drain, so it may have receipts")
 	}
 	n.spawner.setMode("good")
@@ -204,7 +204,7 @@ func TestWaitConfigReturnsAfterWorkerAppliesConfig(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	handle := n.acquire()
 	before, _ := strconv.ParseUint(n.mustGet(handle, "/rev"), 10, 64)
-	rev := n.changeOwner()
+	rev := n.changeTenantOwner()
 	if rev <= before {
 		t.Fatalf("revision %d after %d", rev, before)
 	}
@@ -222,11 +222,11 @@ func TestWaitConfigReturnsAfterWorkerAppliesConfig(t *testing.T) {
 	}
 }
 
-func TestWorkerThatIgnoresConfigIsKilled(t *testing.T) {
+func TestWorkerThatDoesNotApplyNewConfigurationInTimeIsKilled(t *testing.T) {
 	n := newManagerFixture(t, Config{ConfigTimeout: time.Second, RecoverAfter: time.Hour})
 	n.spawner.setMode("ignores-config")
 	handle := n.acquire()
-	rev := n.changeOwner()
+	rev := n.changeTenantOwner()
 	if err := n.WaitConfig(t.Context(), "acme", rev); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestWorkerThatIgnoresConfigIsKilled(t *testing.T) {
 	}
 }
 
-func TestWaitConfigWaitsForSuspendedWorkerToExit(t *testing.T) {
+func TestWaitingForConfigChangeBlocksUntilSuspendedTenantsWorkerExits(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	handle := n.acquire()
 	n.propose(&command.SetSuspended{Tenant: "acme", Suspended: true})
@@ -259,7 +259,7 @@ func TestRecoveryStartsWorkerWhoseUsageRecordsAreNotYetCommitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.waitForState(Hibernating) // Recover has started the worker; wait until it has stopped again
-	if n.hasUncommittedMarker() {
+	if n.hasUncommittedUsageMarker() {
 		t.Error("still marked")
 	}
 	if err := n.Recover(); err != nil {
@@ -281,8 +281,8 @@ func TestCloseDrainsWorkersAndRefusesRequests(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	n.Close(ctx)
-	if s, _ := n.Status("acme"); s.State != Hibernating || n.hasUncommittedMarker() {
-		t.Fatalf("status %+v, uncommitted %v", s, n.hasUncommittedMarker())
+	if s, _ := n.Status("acme"); s.State != Hibernating || n.hasUncommittedUsageMarker() {
+		t.Fatalf("status %+v, uncommitted %v", s, n.hasUncommittedUsageMarker())
 	}
 }
 

@@ -38,7 +38,7 @@ func (h *pluginHost) StartPlugin(ctx context.Context, provider string, env []str
 	if !ok || !target.Plugin {
 		return 0, nil, nil, notFound(control.OpPluginStart)
 	}
-	if !h.reserve() {
+	if !h.reservePluginCapacity() {
 		return 0, nil, nil, &control.BrokerError{Op: control.OpPluginStart, Code: control.CodeBusy, Detail: "too many plugins"}
 	}
 	plugin, err := h.spawner.Plugin(ctx, PluginSpec{Worker: h.worker, Adapter: target.Adapter, Digest: target.Digest, Env: env})
@@ -60,9 +60,9 @@ func (h *pluginHost) StartPlugin(ctx context.Context, provider string, env []str
 	return id, stdout, stderr, nil
 }
 
-// reserve counts one more start toward maxPlugins, after forgetting the plugins that have exited. It
+// reservePluginCapacity counts one more start toward maxPlugins, after forgetting the plugins that have exited. It
 // returns false if the limit is reached or the host is closed.
-func (h *pluginHost) reserve() bool {
+func (h *pluginHost) reservePluginCapacity() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for id, plugin := range h.runningByID {

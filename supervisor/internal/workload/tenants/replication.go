@@ -71,7 +71,7 @@ func (w *worker) replicate(epoch bulkhead.Epoch) {
 
 	// The worker closed the connection, because it is exiting or could not keep up. A draining worker
 	// closes its journal before it reports that it has drained, so it gets the rest of its time.
-	grace := exitGrace
+	grace := workerExitGracePeriod
 	if drain := w.requestedDrain(); drain != nil {
 		grace += max(time.Until(drain.deadline), 0)
 	}

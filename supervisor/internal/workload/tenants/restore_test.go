@@ -27,10 +27,10 @@ func (n *managerFixture) saveSnapshot() (restore func()) {
 	}
 }
 
-func TestWorkerStartPicksEpochHigherThanAnyThatReplicasHaveSeen(t *testing.T) {
+func TestWorkerStartPicksFencingTokenHigherThanAnyThatReplicasHaveSeen(t *testing.T) {
 	c := newFakeReplication()
 	promised := []bulkhead.Epoch{41, 44, 44}
-	c.promisedEpoch = func() bulkhead.Epoch {
+	c.highestEpochSeenByReplicas = func() bulkhead.Epoch {
 		p := promised[0]
 		promised = promised[min(1, len(promised)-1):]
 		return p
@@ -44,10 +44,10 @@ func TestWorkerStartPicksEpochHigherThanAnyThatReplicasHaveSeen(t *testing.T) {
 	}
 }
 
-func TestWorkerStartFailsIfReplicasKeepReportingHigherEpochs(t *testing.T) {
+func TestWorkerStartFailsIfReplicasKeepReportingHigherFencingTokens(t *testing.T) {
 	c := newFakeReplication()
 	last := bulkhead.Epoch(100)
-	c.promisedEpoch = func() bulkhead.Epoch { last += 10; return last }
+	c.highestEpochSeenByReplicas = func() bulkhead.Epoch { last += 10; return last }
 	n := newTwoNodeFixture(t, c)
 	n.waitForState(Hibernating)
 	r, err := n.entry("acme")
@@ -58,7 +58,7 @@ func TestWorkerStartFailsIfReplicasKeepReportingHigherEpochs(t *testing.T) {
 	if s := n.waitForState(BackingOff); !strings.Contains(s.LastError, "is promised") {
 		t.Errorf("LastError is %q", s.LastError)
 	}
-	if tries := len(c.recordedCalls()); tries != maxEpochAttempts {
+	if tries := len(c.recordedCalls()); tries != maxJournalTakeoverAttempts {
 		t.Errorf("%d epochs were begun", tries)
 	}
 }
@@ -102,19 +102,19 @@ func TestRestoringOlderSnapshotStartsWorkerOfIdleTenant(t *testing.T) {
 	n.propose(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	n.Sync()
 	n.waitForState(Suspended)
-	if n.hasUncommittedMarker() {
+	if n.hasUncommittedUsageMarker() {
 		t.Fatal("not all receipts were committed")
 	}
 	restore()
 	n.Sync()
 	n.waitForState(Serving)
-	if !n.hasUncommittedMarker() {
+	if !n.hasUncommittedUsageMarker() {
 		t.Error("the uncommitted marker is missing")
 	}
 }
 
 // A follower that lags behind receives a snapshot, which is not a restore of an older state.
-func TestSnapshotOfCurrentStateDoesNotReplaceWorker(t *testing.T) {
+func TestInstallingUpToDateRaftSnapshotDoesNotRestartWorker(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	l := n.acquire()
 	n.saveSnapshot()() // restores a snapshot with the current index

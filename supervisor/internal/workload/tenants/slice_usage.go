@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// minHibernationBeforeBillingWake is how long a worker must have hibernated before Charge starts it.
-const minHibernationBeforeBillingWake = time.Hour
+// minIdleTimeBeforeStartingWorkerToBill is how long a worker must have hibernated before Charge starts it.
+const minIdleTimeBeforeStartingWorkerToBill = time.Hour
 
 // errHibernating is returned by Charge if the tenant's worker has not been stopped long enough to be started
 // just for billing. The caller retries later.
@@ -32,7 +32,7 @@ func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, usage contro
 	l := entry.lifecycle
 
 	current, proc, _ := l.current()
-	if current == Hibernating && time.Since(l.status().Since) < minHibernationBeforeBillingWake {
+	if current == Hibernating && time.Since(l.status().Since) < minIdleTimeBeforeStartingWorkerToBill {
 		return errHibernating
 	}
 	if current != Serving {
@@ -47,12 +47,12 @@ func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, usage contro
 	if err := proc.charge(ctx, usage); err != nil {
 		return fmt.Errorf("charge the slice usage of %s: %w", id, err)
 	}
-	l.addSliceTime(usage)
+	l.addBilledGPUSliceTime(usage)
 	return nil
 }
 
-// addSliceTime adds charged usage to the total in Status.SliceTime.
-func (l *lifecycle) addSliceTime(usage control.SliceUsage) {
+// addBilledGPUSliceTime adds charged usage to the total in Status.SliceTime.
+func (l *lifecycle) addBilledGPUSliceTime(usage control.SliceUsage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.billedGPUSliceTime[usage.SliceName()] += time.Duration(usage.Millis) * time.Millisecond
@@ -61,10 +61,10 @@ func (l *lifecycle) addSliceTime(usage control.SliceUsage) {
 // charge implements process.
 func (w *worker) charge(ctx context.Context, usage control.SliceUsage) error {
 	results := make(chan control.SliceUsageResult, 1)
-	if _, pending := w.pendingCharges.LoadOrStore(usage.ID, results); pending {
+	if _, pending := w.pendingGPUCharges.LoadOrStore(usage.ID, results); pending {
 		return errors.New("the interval is already being charged")
 	}
-	defer w.pendingCharges.CompareAndDelete(usage.ID, results)
+	defer w.pendingGPUCharges.CompareAndDelete(usage.ID, results)
 
 	if err := w.conns.control.Send(control.TypeSliceUsage, usage); err != nil {
 		return err
@@ -88,7 +88,7 @@ func (w *worker) handleChargeResult(payload []byte) error {
 	if err != nil {
 		return err
 	}
-	if results, ok := w.pendingCharges.LoadAndDelete(result.ID); ok {
+	if results, ok := w.pendingGPUCharges.LoadAndDelete(result.ID); ok {
 		results.(chan control.SliceUsageResult) <- result
 	}
 	return nil

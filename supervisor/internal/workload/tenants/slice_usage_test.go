@@ -71,7 +71,7 @@ func TestBillingGPUTimeStartsWorkerThatHasBeenStoppedForAnHour(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.lifecycle.mu.Lock()
-	r.lifecycle.stateSince = r.lifecycle.stateSince.Add(-minHibernationBeforeBillingWake)
+	r.lifecycle.stateSince = r.lifecycle.stateSince.Add(-minIdleTimeBeforeStartingWorkerToBill)
 	r.lifecycle.mu.Unlock()
 	if err := n.charge(1); err != nil {
 		t.Fatal(err)

@@ -19,20 +19,20 @@ const (
 	// maxSocketPathBytes is the maximum length in bytes of a Unix socket's path: sun_path without its NUL.
 	maxSocketPathBytes = 107
 
-	// maxSocketNameBytes is the length of the longest name that socketNames generates, with its slash.
+	// maxSocketNameBytes is the length of the longest name that socketPathGenerator generates, with its slash.
 	maxSocketNameBytes = len("/18446744073709551615.q")
 )
 
-// socketNames generates the paths of the workers' sockets. The names are short numbers because of
+// socketPathGenerator generates the paths of the workers' sockets. The names are short numbers because of
 // maxSocketPathBytes. Every process gets new ones, so that no request waits at the socket of a dead process.
-type socketNames struct {
-	dir        string
-	lastNumber atomic.Uint64
+type socketPathGenerator struct {
+	dir              string
+	lastSocketNumber atomic.Uint64
 }
 
-// newSocketNames creates dir, accessible only to the supervisor, and deletes the sockets that an earlier
+// newSocketPathGenerator creates dir, accessible only to the supervisor, and deletes the sockets that an earlier
 // supervisor left there.
-func newSocketNames(dir string) (*socketNames, error) {
+func newSocketPathGenerator(dir string) (*socketPathGenerator, error) {
 	if len(dir)+maxSocketNameBytes > maxSocketPathBytes {
 		return nil, fmt.Errorf("socket directory %s: path is longer than %d bytes", dir, maxSocketPathBytes-maxSocketNameBytes)
 	}
@@ -48,12 +48,12 @@ func newSocketNames(dir string) (*socketNames, error) {
 			return nil, fmt.Errorf("socket directory: %w", err)
 		}
 	}
-	return &socketNames{dir: dir}, nil
+	return &socketPathGenerator{dir: dir}, nil
 }
 
 // next returns new paths for a request socket and a query socket.
-func (n *socketNames) next() (requestSocket, querySocket string) {
-	base := filepath.Join(n.dir, strconv.FormatUint(n.lastNumber.Add(1), 10))
+func (n *socketPathGenerator) next() (requestSocket, querySocket string) {
+	base := filepath.Join(n.dir, strconv.FormatUint(n.lastSocketNumber.Add(1), 10))
 	return base + ".r", base + ".q"
 }
 
@@ -69,7 +69,7 @@ type workerConns struct {
 
 // openWorkerConns opens all connections with a new worker, or none if it fails, and stores the worker's
 // ends in spec. sendTimeout limits the time to send one control message.
-func openWorkerConns(spec *WorkerSpec, names *socketNames, sendTimeout time.Duration) (*workerConns, error) {
+func openWorkerConns(spec *WorkerSpec, names *socketPathGenerator, sendTimeout time.Duration) (*workerConns, error) {
 	c := &workerConns{}
 	c.requestSocket, c.querySocket = names.next()
 	if err := c.open(spec, sendTimeout); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func TestWorkerStatusIsSanitized(t *testing.T) {
+func TestStatusReportedByUntrustedWorkerIsValidatedAndTruncated(t *testing.T) {
 	var many []control.TargetStatus
 	for i := range 2 * control.MaxTargets {
 		many = append(many, control.TargetStatus{Provider: "p", Model: strings.Repeat("m", i+1), State: control.TargetServing})

@@ -18,9 +18,9 @@ import (
 // platformTenantID is the tenant ID of objects that belong to the platform instead of a tenant.
 const platformTenantID bulkhead.TenantID = ""
 
-// maxRevokedKeys is the number of most recently revoked keys that a configuration includes. The worker
+// maxRevokedKeysInConfig is the number of most recently revoked keys that a configuration includes. The worker
 // also refuses older ones, but as unknown keys.
-const maxRevokedKeys = 256
+const maxRevokedKeysInConfig = 256
 
 // OpenCredential decrypts the credential of a provider. tenant is empty for a platform provider.
 type OpenCredential func(tenant bulkhead.TenantID, provider string, sealed []byte) ([]byte, error)
@@ -40,7 +40,7 @@ func BuildTenantConfig(
 		return control.TenantConfig{}, nil, nil, fmt.Errorf("configuration of %s: %w", id, ErrNoTenant)
 	}
 
-	b := configBuilder{view: view, tenant: id, openCredential: open, targets: map[string]egress.Target{}}
+	b := configBuilder{view: view, tenant: id, openCredential: open, egressAllowlist: map[string]egress.Target{}}
 	config = control.TenantConfig{
 		Rev:          tenant.Rev,
 		Tenant:       tenant.Spec,
@@ -57,7 +57,7 @@ func BuildTenantConfig(
 	config.Providers = append(config.Providers, checkProviders...)
 	config.Prices.Entries = append(config.Prices.Entries, b.guardrailPrices(config.Policies, checkProviders)...)
 	_, config.LegalHold = view.LegalHold(id)
-	return config, b.targets, errors.Join(b.problems...), nil
+	return config, b.egressAllowlist, errors.Join(b.problems...), nil
 }
 
 // configBuilder builds the parts of one tenant's configuration.
@@ -66,8 +66,8 @@ type configBuilder struct {
 	tenant         bulkhead.TenantID
 	openCredential OpenCredential
 
-	targets  map[string]egress.Target // the egress allowlist so far
-	problems []error                  // reasons why providers or prices were left out
+	egressAllowlist map[string]egress.Target // the egress allowlist so far
+	problems        []error                  // reasons why providers or prices were left out
 }
 
 func (b *configBuilder) addProblem(format string, args ...any) {
@@ -150,7 +150,7 @@ func (b *configBuilder) keys(projects map[string]manifest.Project, policies []co
 		}
 	}
 	slices.SortStableFunc(revoked, func(x, y command.Key) int { return cmp.Compare(y.RevokedAt, x.RevokedAt) })
-	revoked = revoked[:min(len(revoked), maxRevokedKeys)]
+	revoked = revoked[:min(len(revoked), maxRevokedKeysInConfig)]
 
 	settings := settingsCache{projects: projects, policies: policies, cached: map[projectEnv]manifest.Settings{}}
 	var keys []control.Key

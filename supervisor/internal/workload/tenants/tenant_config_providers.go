@@ -69,7 +69,7 @@ func (b *configBuilder) routedProviders(routes map[string]manifest.Route) []cont
 	for _, name := range slices.Sorted(maps.Keys(routed)) {
 		if model, ok := hostedModels[name]; ok {
 			list = append(list, hostedModelProvider(model))
-			b.targets[name] = egress.Target{Hosted: true}
+			b.egressAllowlist[name] = egress.Target{Hosted: true}
 		} else if provider, ok := visibleProviders[name]; ok {
 			list = b.appendProvider(list, name, provider)
 		} else {
@@ -103,7 +103,7 @@ func (b *configBuilder) appendProvider(list []control.Provider, name string, obj
 		return list
 	}
 	provider.Name = name
-	b.targets[name] = target
+	b.egressAllowlist[name] = target
 
 	for i, credential := range provider.Credentials {
 		tokenTarget, err := egress.ParseTarget(credential.TokenURL)
@@ -114,7 +114,7 @@ func (b *configBuilder) appendProvider(list []control.Provider, name string, obj
 		sameHost := tokenTarget.Host == target.Host && tokenTarget.Port == target.Port
 		tokenTarget.AllowPrivate = target.AllowPrivate && sameHost
 		tokenTarget.Proxy = target.Proxy
-		b.targets[control.TokenHost(name, i)] = tokenTarget
+		b.egressAllowlist[control.TokenHost(name, i)] = tokenTarget
 	}
 	return append(list, provider)
 }
@@ -200,7 +200,7 @@ func hostedModelProvider(model manifest.Object) control.Provider {
 }
 
 // prices returns the prices of the given providers' models. The tenant's price book takes precedence over
-// the platform's; see priceBookCovers. A price that does not parse is left out, so that its model counts
+// the platform's; see priceListAppliesToProvider. A price that does not parse is left out, so that its model counts
 // as unpriced and never as free.
 func (b *configBuilder) prices(routed []control.Provider) control.Prices {
 	var prices control.Prices
@@ -222,7 +222,7 @@ func (b *configBuilder) prices(routed []control.Provider) control.Prices {
 			model := providerModel{price.Provider, price.Model}
 			previousOwner, priced := pricedBy[model]
 			overridden := priced && previousOwner != owner
-			if overridden || !b.priceBookCovers(owner, price.Provider, routed) {
+			if overridden || !b.priceListAppliesToProvider(owner, price.Provider, routed) {
 				continue
 			}
 			pricedBy[model] = owner
@@ -243,10 +243,10 @@ func (b *configBuilder) prices(routed []control.Provider) control.Prices {
 	return prices
 }
 
-// priceBookCovers reports whether the price book of owner applies to the named provider among routed. A
+// priceListAppliesToProvider reports whether the price book of owner applies to the named provider among routed. A
 // price book covers its owner's providers. The platform's also covers a tenant's provider, unless the
 // platform has a provider of the same name, for which its prices are meant.
-func (b *configBuilder) priceBookCovers(owner bulkhead.TenantID, name string, routed []control.Provider) bool {
+func (b *configBuilder) priceListAppliesToProvider(owner bulkhead.TenantID, name string, routed []control.Provider) bool {
 	index := slices.IndexFunc(routed, func(provider control.Provider) bool { return provider.Name == name })
 	if index < 0 {
 		return false

@@ -57,7 +57,7 @@ func TestTenantConfigContainsOnlyGlobalPoliciesAndTheTenantsOwn(t *testing.T) {
 	}
 }
 
-func TestKeyExpiryFollowsEnvironmentAndPolicies(t *testing.T) {
+func TestAPIKeyExpiryFollowsMaximumLifetimeOfEnvironmentAndPolicies(t *testing.T) {
 	n := newManagerFixture(t, Config{},
 		manifest.Object{Ref: ref(manifest.KindProject, "acme", "p"), Spec: &manifest.Project{Environments: map[string]manifest.Environment{
 			"prod": {MaxKeyLife: "100h"}, "test": {}, "sandbox": {},
@@ -143,7 +143,7 @@ func TestAuthTokenEndpointMayUsePrivateAddressOnlyOnTheProvidersHost(t *testing.
 	}
 }
 
-func TestTenantPriceBookAppliesOnlyToOwnProviders(t *testing.T) {
+func TestTenantsCustomPricesApplyOnlyToItsOwnProviders(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	book := func(tenant bulkhead.TenantID, input string, providers ...string) manifest.Object {
 		b := &manifest.PriceBook{Currency: "USD"}
@@ -215,7 +215,7 @@ func TestHostedModelBecomesProviderOfItsTenantOnly(t *testing.T) {
 	}
 }
 
-func TestConfigHasValidKeysAndLimitsRevokedOnes(t *testing.T) {
+func TestWorkerConfigHasAllValidAPIKeysButOnlyRecentlyRevokedOnes(t *testing.T) {
 	n := newManagerFixture(t, Config{},
 		manifest.Object{
 			Ref:  ref(manifest.KindProject, "acme", "p"),
@@ -226,7 +226,7 @@ func TestConfigHasValidKeysAndLimitsRevokedOnes(t *testing.T) {
 			Spec: &manifest.ServiceAccount{Owner: "d@bank.example"},
 		},
 	)
-	const revoked = maxRevokedKeys + 10
+	const revoked = maxRevokedKeysInConfig + 10
 	for i := range revoked + 1 {
 		id := bulkhead.KeyID(fmt.Sprintf("k%d", i))
 		n.propose(&command.CreateKey{Key: command.Key{
@@ -241,7 +241,7 @@ func TestConfigHasValidKeysAndLimitsRevokedOnes(t *testing.T) {
 	if err != nil || problems != nil {
 		t.Fatal(err, problems)
 	}
-	if len(p.Keys) != maxRevokedKeys+1 || !p.Keys[0].Suspended || p.Keys[1].Suspended || p.Keys[0].ID != "k0" || p.Keys[0].Revoked || p.Keys[0].Owner != "d@bank.example" || !p.Keys[1].Revoked {
+	if len(p.Keys) != maxRevokedKeysInConfig+1 || !p.Keys[0].Suspended || p.Keys[1].Suspended || p.Keys[0].ID != "k0" || p.Keys[0].Revoked || p.Keys[0].Owner != "d@bank.example" || !p.Keys[1].Revoked {
 		t.Fatalf("%d keys, first %+v", len(p.Keys), p.Keys[:2])
 	}
 	if len(p.Accounts) != 1 || len(p.Projects) != 1 {

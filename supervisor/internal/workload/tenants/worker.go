@@ -18,7 +18,7 @@ import (
 // Time limits for the cleanup when a worker process exits.
 const (
 	// How long to wait for a worker to exit after its last message, or for its last messages after it has exited.
-	exitGrace                = 2 * time.Second
+	workerExitGracePeriod    = 2 * time.Second
 	receiptCommitGracePeriod = 2 * time.Second        // time to commit the receipts that arrived before the exit
 	logDrainGracePeriod      = 500 * time.Millisecond // time to read the rest of the worker's log
 )
@@ -46,27 +46,27 @@ type worker struct {
 
 	frames               chan frame    // messages from readMessages
 	readErr              error         // read error that caused the frames channel to be closed
-	receiptBatches       chan []byte   // receipt batches for commitBatches
+	receiptBatches       chan []byte   // receipt batches for commitReceiptBatches
 	archiveRequested     chan struct{} // wakes archiveReceipts; buffers one signal
 	configOrDrainChanged chan struct{} // makes serve check for a new configuration or a drain request; buffers one signal
 	taskErrors           chan error    // first error of a task, which ends the worker; buffers one error
 
 	// Only the goroutine that handles messages uses these fields.
-	reportLimiter  *rate.Limiter
-	sentConfigRev  uint64 // revision of the last configuration that was sent
-	drainSent      bool   // the Drain message was sent
-	drainConfirmed bool   // the Drained message was received
+	metricReportLimiter *rate.Limiter
+	sentConfigRev       uint64 // revision of the last configuration that was sent
+	drainSent           bool   // the Drain message was sent
+	drainConfirmed      bool   // the Drained message was received
 
-	commitFailed   bool     // a batch was not committed; written by commitBatches, read after it has returned
-	pendingCharges sync.Map // control.SliceUsage.ID -> buffered channel on which charge awaits the result
+	receiptCommitFailed bool     // a batch was not committed; written by commitReceiptBatches, read after it has returned
+	pendingGPUCharges   sync.Map // control.SliceUsage.ID -> buffered channel on which charge awaits the result
 
 	finished chan struct{} // closed when the process has exited and all cleanup is done
 	exitErr  error         // result of the worker; valid once finished is closed
 
-	mu           sync.Mutex
-	description  processInfo
-	revChanged   chan struct{} // closed and replaced when description.configRev is set
-	drainRequest *drainRequest // nil until drain is called
+	mu               sync.Mutex
+	description      processInfo
+	configRevChanged chan struct{} // closed and replaced when description.configRev is set
+	drainRequest     *drainRequest // nil until drain is called
 }
 
 // frame is one message of the control protocol.
@@ -99,10 +99,10 @@ func newWorker(env *launchEnv, id bulkhead.TenantID, proc Process, channels *wor
 		archiveRequested:     make(chan struct{}, 1),
 		configOrDrainChanged: make(chan struct{}, 1),
 		taskErrors:           make(chan error, 1),
-		reportLimiter:        rate.NewLimiter(1, maxMetricReportBurst),
+		metricReportLimiter:  rate.NewLimiter(1, maxMetricReportBurst),
 		finished:             make(chan struct{}),
 		description:          processInfo{pid: proc.PID(), requestSocket: channels.requestSocket, querySocket: channels.querySocket},
-		revChanged:           make(chan struct{}),
+		configRevChanged:     make(chan struct{}),
 	}
 }
 
@@ -129,7 +129,7 @@ func (w *worker) info() processInfo {
 func (w *worker) appliedRev() (uint64, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.description.configRev, w.revChanged
+	return w.description.configRev, w.configRevChanged
 }
 
 // drain implements process. It only records the request for serve, because its caller holds the
@@ -219,7 +219,7 @@ func (w *worker) serve() error {
 			return err
 		case <-exited: // its last messages may still be in the socket
 			exited = nil
-			timers.exitTimeout = time.After(exitGrace)
+			timers.exitTimeout = time.After(workerExitGracePeriod)
 		case <-timers.exitTimeout:
 			return w.exitReason()
 		}
@@ -273,7 +273,7 @@ func (w *worker) sendDrain(timers *serveTimers) error {
 	}
 	limit := time.Until(request.deadline)
 	if request.timeout > 0 {
-		limit += exitGrace
+		limit += workerExitGracePeriod
 	}
 	timers.drainTimeout = time.After(limit)
 
@@ -294,7 +294,7 @@ func (w *worker) exitReason() error {
 	select {
 	case <-w.process.Done():
 		reason = fmt.Errorf("worker ended: %s", w.process.Exit())
-	case <-time.After(exitGrace):
+	case <-time.After(workerExitGracePeriod):
 		reason = errors.New("worker closed its control socket")
 	}
 	if w.drainConfirmed {
@@ -316,7 +316,7 @@ func (w *worker) finish(err error) {
 	w.tasks.Wait()
 	w.conns.close()
 
-	if err == nil && !w.commitFailed {
+	if err == nil && !w.receiptCommitFailed {
 		err = w.env.dirs.clearUncommittedUsageMarker(w.id)
 	}
 	w.exitErr = err

@@ -26,7 +26,7 @@ func (w *worker) handleMessage(msg frame) error {
 		signal(w.archiveRequested)
 		return nil
 	case msg.kind == control.TypeReport && w.env.cfg.Tuning.ReportMetrics:
-		if len(msg.payload) <= control.MaxReport && w.reportLimiter.Allow() {
+		if len(msg.payload) <= control.MaxReport && w.metricReportLimiter.Allow() {
 			w.env.cfg.Report(w.id, msg.payload)
 		}
 		return nil
@@ -51,8 +51,8 @@ func (w *worker) handleConfigApplied(payload []byte) error {
 		return &protocolError{fmt.Sprintf("applied configuration %d, expected %d to %d", applied.Rev, previous, w.sentConfigRev)}
 	}
 	w.description.configRev = applied.Rev
-	close(w.revChanged)
-	w.revChanged = make(chan struct{})
+	close(w.configRevChanged)
+	w.configRevChanged = make(chan struct{})
 	return nil
 }
 

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	archiveRetryDelay = 10 * time.Second // pause after archiving has failed
-	monitorInterval   = 10 * time.Second // how often a worker's disk usage and the CA bundle are checked
+	archiveRetryDelay            = 10 * time.Second // pause after archiving has failed
+	diskAndCABundleCheckInterval = 10 * time.Second // how often a worker's disk usage and the CA bundle are checked
 
 	diskLimitHeadroomBytes = 256 << 20 // disk space that a tenant may use beyond twice its journal quota
 	fileCountLimitHeadroom = 10_000    // files that a tenant may have beyond one per MiB of its disk limit
@@ -41,9 +41,9 @@ func (w *worker) readMessages() {
 	}
 }
 
-// commitBatches commits the receipt batches in order and acknowledges them to the worker. A rejected
+// commitReceiptBatches commits the receipt batches in order and acknowledges them to the worker. A rejected
 // batch ends the worker: it is forged or out of order, and the worker would resend it forever.
-func (w *worker) commitBatches() {
+func (w *worker) commitReceiptBatches() {
 	// Batches that are queued when the process exits get receiptCommitGracePeriod more time.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -59,7 +59,7 @@ func (w *worker) commitBatches() {
 	for batch := range w.receiptBatches {
 		seq, err := w.env.ledger.Commit(ctx, w.id, batch)
 		if err != nil {
-			w.commitFailed = true
+			w.receiptCommitFailed = true
 			w.fail(fmt.Errorf("commit receipts: %w", err))
 			continue
 		}
@@ -113,7 +113,7 @@ func queryClient(proc process) *http.Client {
 // monitorDiskUsageAndCABundle ends the worker if its files exceed their disk limit, because a compromised worker could
 // ignore its quota. It also sends the host's CA certificates whenever they differ from caBundle.
 func (w *worker) monitorDiskUsageAndCABundle(caBundle []byte) {
-	ticker := time.NewTicker(monitorInterval)
+	ticker := time.NewTicker(diskAndCABundleCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {

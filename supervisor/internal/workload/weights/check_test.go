@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 )
 
-var checkCases = map[string]struct {
+var weightFileValidationCases = map[string]struct {
 	name    string
 	content []byte
 	want    string // part of the expected error; empty if the file is accepted
@@ -34,8 +34,8 @@ var checkCases = map[string]struct {
 	"no object":            {"m.safetensors", []byte("\x02\x00\x00\x00\x00\x00\x00\x00[]"), "not a safetensors file"},
 }
 
-func TestCheckAcceptsOnlySafeFileTypes(t *testing.T) {
-	for name, f := range checkCases {
+func TestModelWeightValidationAcceptsOnlySafeFileTypes(t *testing.T) {
+	for name, f := range weightFileValidationCases {
 		err := weights.Check(f.name, bytes.NewReader(f.content), int64(len(f.content)))
 		if (err == nil) != (f.want == "") || !strings.Contains(fmt.Sprint(err), f.want) {
 			t.Errorf("%s: %v, want %q", name, err, f.want)
@@ -44,7 +44,7 @@ func TestCheckAcceptsOnlySafeFileTypes(t *testing.T) {
 }
 
 func FuzzCheck(f *testing.F) {
-	for _, file := range checkCases {
+	for _, file := range weightFileValidationCases {
 		f.Add(file.name, file.content)
 	}
 	f.Fuzz(func(t *testing.T, name string, content []byte) {

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	partialCloneDirPrefix = ".new-"  // name prefix of a clone that is still being created
-	copyChunkBytes        = 64 << 20 // bytes copied between syncs, so that journal syncs do not wait behind a huge one
+	unfinishedCopyDirPrefix = ".new-"  // name prefix of a clone that is still being created
+	copyChunkBytes          = 64 << 20 // bytes copied between syncs, so that journal syncs do not wait behind a huge one
 )
 
 // clone creates the directory dir with clones of w's files, which are stored in the directory from
@@ -32,7 +32,7 @@ func (s *Store) clone(ctx context.Context, from, dir string, w *manifest.Weights
 	if err := os.MkdirAll(tenant, 0o700); err != nil {
 		return err
 	}
-	unfinished, err := os.MkdirTemp(tenant, partialCloneDirPrefix)
+	unfinished, err := os.MkdirTemp(tenant, unfinishedCopyDirPrefix)
 	if err != nil {
 		return err
 	}

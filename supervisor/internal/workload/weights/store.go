@@ -24,8 +24,8 @@ import (
 // Class is the blob store class of weight files, and the name of their directory below Config.Dir.
 const Class = "weights"
 
-// sharedWeightsDir is the directory of the weights that all tenants can use. It is not a valid tenant name.
-const sharedWeightsDir = "_platform"
+// platformWeightsDir is the directory of the weights that all tenants can use. It is not a valid tenant name.
+const platformWeightsDir = "_platform"
 
 // OwnerDir returns the name of the directory below DIR/weights that holds a tenant's files, or the
 // platform's files if tenant is empty.
@@ -34,7 +34,7 @@ const sharedWeightsDir = "_platform"
 // another tenant's file could obtain it, or learn that it exists.
 func OwnerDir(tenant bulkhead.TenantID) string {
 	if tenant == "" {
-		return sharedWeightsDir
+		return platformWeightsDir
 	}
 	return string(tenant)
 }
@@ -42,10 +42,10 @@ func OwnerDir(tenant bulkhead.TenantID) string {
 // Store manages the clones on this node, which are the tenants' private copies of model weight files. It is
 // safe for concurrent use.
 type Store struct {
-	weightsDir string // directory of the original weight files: weights in Config.Dir
-	clonesDir  string // directory of the tenants' private copies: clones in Config.Dir
-	view       func() *state.View
-	checkSpace func(bytes int64) error
+	weightsDir      string // directory of the original weight files: weights in Config.Dir
+	tenantCopiesDir string // directory of the tenants' private copies: clones in Config.Dir
+	view            func() *state.View
+	checkSpace      func(bytes int64) error
 }
 
 // Config configures a Store. All fields are required.
@@ -58,17 +58,17 @@ type Config struct {
 // Open returns the store of a node. It deletes clones that a crash has left unfinished.
 func Open(cfg Config) (*Store, error) {
 	s := &Store{
-		weightsDir: filepath.Join(cfg.Dir, Class),
-		clonesDir:  filepath.Join(cfg.Dir, "clones"),
-		view:       cfg.View,
-		checkSpace: cfg.CheckSpace,
+		weightsDir:      filepath.Join(cfg.Dir, Class),
+		tenantCopiesDir: filepath.Join(cfg.Dir, "clones"),
+		view:            cfg.View,
+		checkSpace:      cfg.CheckSpace,
 	}
-	for _, d := range []string{s.weightsDir, s.clonesDir} {
+	for _, d := range []string{s.weightsDir, s.tenantCopiesDir} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, fmt.Errorf("open weights: %w", err)
 		}
 	}
-	unfinished, err := filepath.Glob(filepath.Join(s.clonesDir, "*", partialCloneDirPrefix+"*"))
+	unfinished, err := filepath.Glob(filepath.Join(s.tenantCopiesDir, "*", unfinishedCopyDirPrefix+"*"))
 	for _, d := range unfinished {
 		err = errors.Join(err, os.RemoveAll(d))
 	}
@@ -93,7 +93,7 @@ func (s *Store) Open(ctx context.Context, tenant bulkhead.TenantID, name string,
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(s.clonesDir, string(tenant), digest(spec)+"."+strconv.Itoa(uid))
+	dir := filepath.Join(s.tenantCopiesDir, string(tenant), digest(spec)+"."+strconv.Itoa(uid))
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return dir, err
 	}
@@ -133,7 +133,7 @@ func digest(w *manifest.Weights) string {
 // Prune deletes the clones that no Model of their tenant references anymore. Servers that have the
 // files open can keep using them.
 func (s *Store) Prune() error {
-	clones, err := filepath.Glob(filepath.Join(s.clonesDir, "*", "*.*"))
+	clones, err := filepath.Glob(filepath.Join(s.tenantCopiesDir, "*", "*.*"))
 	if err != nil {
 		return fmt.Errorf("prune clones of weights: %w", err)
 	}
@@ -147,7 +147,7 @@ func (s *Store) Prune() error {
 	for _, dir := range clones {
 		tenant, name := filepath.Base(filepath.Dir(dir)), filepath.Base(dir)
 		content, _, _ := strings.Cut(name, ".")
-		if strings.HasPrefix(name, partialCloneDirPrefix) || used[filepath.Join(tenant, content)] {
+		if strings.HasPrefix(name, unfinishedCopyDirPrefix) || used[filepath.Join(tenant, content)] {
 			continue
 		}
 		err = errors.Join(err, os.RemoveAll(dir))
@@ -163,9 +163,9 @@ func (s *Store) DeleteTenant(tenant bulkhead.TenantID) error {
 	if !bulkhead.ValidName(string(tenant)) {
 		return fmt.Errorf("delete clones: invalid tenant name %q", tenant)
 	}
-	err := os.RemoveAll(filepath.Join(s.clonesDir, string(tenant)))
+	err := os.RemoveAll(filepath.Join(s.tenantCopiesDir, string(tenant)))
 	if err == nil {
-		err = durable.SyncDir(s.clonesDir)
+		err = durable.SyncDir(s.tenantCopiesDir)
 	}
 	if err != nil {
 		return fmt.Errorf("delete clones of %s: %w", tenant, err)

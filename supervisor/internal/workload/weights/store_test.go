@@ -105,8 +105,8 @@ func (n *node) mustOpen(tenant bulkhead.TenantID, name string, uid int) string {
 	return dir
 }
 
-// listClones returns the names in a tenant's directory of clones.
-func (n *node) listClones(tenant string) (names []string) {
+// listTenantWeightCopies returns the names in a tenant's directory of clones.
+func (n *node) listTenantWeightCopies(tenant string) (names []string) {
 	n.t.Helper()
 	entries, err := os.ReadDir(filepath.Join(n.dir, "clones", tenant))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -203,7 +203,7 @@ func TestFailedOpenLeavesNoCopyOfWeightsBehind(t *testing.T) {
 			if err == nil || wrongErr || wrongCode {
 				t.Errorf("%q, %v; want %v %v", dir, err, c.want, c.code)
 			}
-			if left := n.listClones("fraud"); len(left) > 0 {
+			if left := n.listTenantWeightCopies("fraud"); len(left) > 0 {
 				t.Errorf("left: %q", left)
 			}
 		})
@@ -212,7 +212,7 @@ func TestFailedOpenLeavesNoCopyOfWeightsBehind(t *testing.T) {
 }
 
 // Other tenants' copies can use up the space that was free when this copy started.
-func TestCopyStopsWhenDiskFillsUp(t *testing.T) {
+func TestCopyingModelWeightsStopsWhenDiskFillsUp(t *testing.T) {
 	n := newNode(t)
 	n.addWeights("", "llama", make([]byte, 65<<20))
 	asked := 0
@@ -228,7 +228,7 @@ func TestCopyStopsWhenDiskFillsUp(t *testing.T) {
 	if asked == 0 {
 		t.Skip("this file system copies nothing")
 	}
-	if left := n.listClones("fraud"); !errors.Is(err, syscall.ENOSPC) || len(left) > 0 {
+	if left := n.listTenantWeightCopies("fraud"); !errors.Is(err, syscall.ENOSPC) || len(left) > 0 {
 		t.Errorf("%v; left: %q", err, left)
 	}
 }
@@ -250,7 +250,7 @@ func TestPartialCopyOfWeightsIsIgnoredAndRemoved(t *testing.T) {
 		t.Error("the unfinished clone was given out")
 	}
 	n.open()
-	if left := n.listClones("fraud"); len(left) != 1 || left[0] == ".new-1234" {
+	if left := n.listTenantWeightCopies("fraud"); len(left) != 1 || left[0] == ".new-1234" {
 		t.Errorf("left: %q", left)
 	}
 }
@@ -266,7 +266,7 @@ func TestPruneRemovesCopiesOfWeightsThatNoModelUses(t *testing.T) {
 	stays := func(tenant string, want int) {
 		t.Helper()
 		must(t, n.Prune())
-		if got := n.listClones(tenant); len(got) != want {
+		if got := n.listTenantWeightCopies(tenant); len(got) != want {
 			t.Errorf("%s has the clones %q, want %d", tenant, got, want)
 		}
 	}
