@@ -80,7 +80,12 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Store{cfg: cfg, verifierKey: key, integrityCheckRequested: make(chan struct{}, 1), lastReportedCorruptSeqByLog: map[string]uint64{}}, nil
+	return &Store{
+		cfg:                         cfg,
+		verifierKey:                 key,
+		integrityCheckRequested:     make(chan struct{}, 1),
+		lastReportedCorruptSeqByLog: map[string]uint64{},
+	}, nil
 }
 
 // Run archives records and checks the audit logs until ctx is canceled. It reports damage and repairs to recorder.

@@ -121,7 +121,8 @@ func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, 
 			return errKeyShareNotReplicated.WithCause(errClosed)
 		}
 	}
-	return errKeyShareNotReplicated.WithCause(fmt.Errorf("stored on %d members, but a majority is %d: %w", copies, majority, errors.Join(errs...)))
+	return errKeyShareNotReplicated.WithCause(fmt.Errorf("stored on %d members, but a majority is %d: %w", copies, majority,
+		errors.Join(errs...)))
 }
 
 // sendToAll sends a key share to the nodes and forwards each call's result to results. Members that do not respond
