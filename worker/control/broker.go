@@ -28,7 +28,7 @@ type BrokerRequest struct {
 	ID       uint64   `json:"id"`
 	Op       string   `json:"op"`
 	Provider string   `json:"provider,omitempty"` // OpDial, OpPluginStart: name in TenantConfig.Providers
-	Plugin   uint64   `json:"plugin,omitempty"`   // OpPluginConnect, OpPluginKill: ID returned by OpPluginStart
+	Plugin   uint64   `json:"plugin,omitempty"`   // OpPluginConnect, OpPluginKill: ID of the plugin process
 	Path     string   `json:"path,omitempty"`     // OpPluginConnect: socket name inside the plugin's directory
 	Env      []string `json:"env,omitempty"`      // OpPluginStart: go-plugin's handshake variables
 

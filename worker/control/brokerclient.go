@@ -34,8 +34,8 @@ const (
 	retryAfterModelFailed   = 30 * time.Second
 )
 
-// ClientError converts e to an error for the client if e reports an unavailable hosted model. It
-// returns nil for all other failures, whose details clients must not see.
+// ClientError converts e to an error for the API client if e reports that a hosted model (one that Bulkhead runs
+// itself) is unavailable. It returns nil for all other failures, whose details clients must not see.
 func (e *BrokerError) ClientError() *bulkhead.Error {
 	code := bulkhead.Code(e.Code)
 	if code.Kind() != bulkhead.Unavailable {

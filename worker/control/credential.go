@@ -114,6 +114,6 @@ func (c *Credential) isComplete(auth string) bool {
 	return c.Text != "" && auth != manifest.AuthCertificate
 }
 
-// TokenHost returns the name to pass to Broker.Dial to reach the TokenURL of a credential. key is the
-// credential's index in Provider.Credentials.
+// TokenHost returns the name to pass to Broker.Dial in order to connect to the OAuth token endpoint (TokenURL) of one
+// of a provider's credentials. key is the credential's index in Provider.Credentials.
 func TokenHost(provider string, key int) string { return provider + "@" + strconv.Itoa(key) }

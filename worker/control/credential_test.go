@@ -13,7 +13,7 @@ func TestParseCredentialsForEachAuthMethod(t *testing.T) {
 	customEndpoint.TokenURL, customEndpoint.Scope = "https://login.example/t", "x"
 	for _, c := range []struct {
 		name, auth, text string
-		want             []Credential // nil = refused
+		want             []Credential // nil if parsing must fail
 	}{
 		{"key", "", "sk-1\n", []Credential{{Text: "sk-1"}}},
 		{"keys", "", "sk-1\r\n\n  sk-2  \n", []Credential{{Text: "sk-1"}, {Text: "sk-2"}}},

@@ -145,7 +145,7 @@ type TenantConfigApplied struct {
 	Rev uint64 `json:"rev"`
 }
 
-// Ack tells the worker that the ledger has committed all receipts up to journal record Seq.
+// Ack tells the worker that the cluster's usage ledger has committed all receipts up to journal sequence number Seq.
 type Ack struct {
 	Seq uint64 `json:"seq"`
 }
@@ -171,7 +171,7 @@ type Fatal struct {
 // them. The journal can delete receipts only after they have been archived.
 type ArchiveDue struct{}
 
-// HeaderBundle is the response header that describes a bundle of receipts for the archive. Its
-// value has three fields: the journal record of the last receipt, that receipt's settlement time in
-// Unix milliseconds, and the root hash of the bundle's receipts in hex.
+// HeaderBundle is the response header that describes a file of usage receipts that the worker hands over for
+// archiving. Its value has three fields: the journal sequence number of the last receipt, that receipt's creation
+// time in Unix milliseconds, and the root hash of the bundle's receipts in hex.
 const HeaderBundle = "X-Bundle"

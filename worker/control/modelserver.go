@@ -17,8 +17,8 @@ const InitCommand = "init"
 const (
 	// FDInit is the init process's end of the broker socket.
 	FDInit = 3
-	// FDInitMounts is the first of the detached mounts, one for each of ServerStart.Binds in order.
-	// They are present only if ServerStart.DetachedMounts is set.
+	// FDInitMounts is the first of a run of descriptors that refer to detached mounts (see open_tree(2)), one for
+	// each of ServerStart.Binds in order. They are present only if ServerStart.DetachedMounts is set.
 	FDInitMounts = 4
 )
 

@@ -31,7 +31,7 @@ func NewPrice(spec *manifest.Price) (Price, error) {
 	return price, err
 }
 
-// At returns the prices that are valid for a request that started at the given time.
+// At returns the entries of s that are valid for a request that started at the given time.
 func (s PriceSchedule) At(started time.Time) PriceSchedule {
 	at := started.UnixMilli()
 	invalid := func(p Price) bool {
@@ -58,8 +58,8 @@ func (s PriceSchedule) Lookup(tier string, promptTokens int64) (best *Price) {
 	return best
 }
 
-// MaxRates returns, for each usage class, the highest rate that can apply to a request with at most
-// promptTokens input tokens. If standardTier is set, it ignores premium service tiers, but still
+// MaxRates returns, for each usage class (such as input or output tokens), the highest rate that can apply to a
+// request with at most promptTokens input tokens. If standardTier is set, it ignores premium service tiers, but still
 // considers the regional tier "us".
 func (s PriceSchedule) MaxRates(promptTokens int64, standardTier bool) (highest bulkhead.Rates) {
 	for i := range s {
@@ -75,13 +75,13 @@ func (s PriceSchedule) MaxRates(promptTokens int64, standardTier bool) (highest 
 	return highest
 }
 
-// appliesToPromptSize reports whether a prompt of the given size is above the threshold of p.
+// appliesToPromptSize reports whether a prompt has enough tokens for the price p to apply; see Price.Above.
 func (p *Price) appliesToPromptSize(promptTokens int64) bool {
 	return p.Above == 0 || promptTokens > p.Above
 }
 
-// moreSpecificThan reports whether p takes precedence over other when both apply to a request. A
-// named tier wins over the standard tier, and within a tier the higher threshold wins.
+// moreSpecificThan reports whether p takes precedence over other when both apply to a request. A named tier wins over
+// the standard tier, and within a tier the higher prompt size threshold (Price.Above) wins.
 func (p *Price) moreSpecificThan(other *Price) bool {
 	if p.Tier != other.Tier {
 		return p.Tier != ""

@@ -17,8 +17,8 @@ import (
 // segment's header sector precedes the group.
 const (
 	chunkHeaderSize = 16 // size of the segment and offset fields
-	// MaxChunkSize is the maximum size of JournalChunk.Data in bytes. The largest group fits together
-	// with a segment header.
+	// MaxChunkSize is the maximum size of JournalChunk.Data in bytes. It is enough for the journal's largest single
+	// write plus a segment header.
 	MaxChunkSize = 512 << 10
 )
 

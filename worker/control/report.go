@@ -78,8 +78,9 @@ const (
 type Report struct {
 	Traces  []json.RawMessage // JSON-encoded Trace values
 	Dropped uint16            // number of traces left out to keep the report within MaxReport bytes
-	// Samples maps a series to pairs of uvarints, each a Measure and its value. The key joins the
-	// operation, API format, provider, model and error type with newlines.
+	// Samples holds the measurements of each metric series, encoded as pairs of uvarints: a Measure, then its value.
+	// The map key identifies the series. It joins the operation, API format, provider, model and error type with
+	// newlines.
 	Samples map[string][]byte
 }
 

@@ -36,7 +36,8 @@ func TestRequestMetaRoundTrip(t *testing.T) {
 	}
 }
 
-// TestParseRequestMetaRejectsMalformedHeaders also checks that API keys and users cannot be mixed up.
+// Besides malformed values, the test covers headers that would make an API key pass for a signed-in user, or the
+// reverse.
 func TestParseRequestMetaRejectsMalformedHeaders(t *testing.T) {
 	good := userRequestMeta().HeaderValue()
 	id := string(userRequestMeta().Key)

@@ -12,9 +12,9 @@ import (
 // worker charges each ID once: it splits the time among the API keys whose requests the model served, and signs a
 // receipt for each part.
 type SliceUsage struct {
-	// ID has the form SEQUENCE/N and is stable across restarts of the supervisor. The intervals of
-	// a sequence are charged in order of increasing N, and an interval with a lower N than the last
-	// counts as already charged. A supervisor that has lost its counter starts a new sequence.
+	// ID has the form SEQUENCE/N, where SEQUENCE names a series of intervals and N counts the intervals in it. It is
+	// stable across restarts of the supervisor. Intervals are charged in order of increasing N, so one with a lower N
+	// than the last counts as already charged. A supervisor that has lost its counter starts a new sequence.
 	//
 	// The tenant's journal keeps every sequence forever. A sequence therefore belongs to a claim on
 	// a node, not to a single run of the model server.
@@ -26,7 +26,8 @@ type SliceUsage struct {
 	Millis  int64  `json:"millis"`            // length of the interval, measured with a monotonic clock
 }
 
-// ParseID splits u.ID into the name of its sequence and its positive number within that sequence.
+// ParseID splits u.ID, which has the form SEQUENCE/N, into the name of a series of usage intervals and the positive
+// number of this interval in the series.
 func (u *SliceUsage) ParseID() (sequence string, n uint64, err error) {
 	i := strings.LastIndexByte(u.ID, '/')
 	if i > 0 {

@@ -36,7 +36,8 @@ type TargetStatus struct {
 	Model    string      `json:"model"` // model name at the provider
 	State    TargetState `json:"state"`
 	Failures uint64      `json:"failures"` // attempts that got no response or a server error
-	Overruns uint64      `json:"overruns"` // number of responses that used more than was reserved for them
+	// Number of responses that used more than the amount reserved against a limit.
+	Overruns uint64 `json:"overruns"`
 }
 
 // TargetState is the state of a target's circuit breaker.

@@ -29,7 +29,7 @@ type Policy struct {
 	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // owner of the policy; empty for the platform
 	Spec   manifest.Policy   `json:"spec"`
 	Until  time.Time         `json:"until,omitzero"` // when the policy's limits expire; zero means never
-	// If an alert created the policy, a sentence that describes its finding.
+	// If an alert created the policy automatically, Reason is a sentence that says what the alert detected.
 	Reason string `json:"reason,omitempty"`
 }
 
@@ -42,8 +42,8 @@ func (p Policy) ID() string {
 	return string(p.Tenant) + "/" + p.Name
 }
 
-// CheckProviderName returns the name, in TenantConfig.Providers, of the provider that runs the
-// policy's external check. The name is not valid in a manifest, so a tenant cannot shadow it.
+// CheckProviderName returns the name, in TenantConfig.Providers, of the provider that runs the policy's external
+// content check (a guardrail service). The name is not valid in a manifest, so a tenant cannot shadow it.
 func (p Policy) CheckProviderName() string { return "check:" + p.ID() }
 
 // Instructions is a named system prompt that the gateway adds to the requests of a project.

@@ -103,9 +103,9 @@ func SignBatch(b *Batch, key ed25519.PrivateKey) ([]byte, error) {
 	return append(raw, body.Bytes()...), nil
 }
 
-// VerifyBatch decodes a batch and verifies that key signed it. It also checks that every sum is
-// within the range that the batch's number of receipts can produce. All errors wrap ErrBatch. The
-// result does not share memory with raw.
+// VerifyBatch decodes a batch and verifies that key signed it. It also checks that every usage total is within the
+// range that the batch's number of receipts can produce. All errors wrap ErrBatch. The result does not share memory
+// with raw.
 func VerifyBatch(raw []byte, key ed25519.PublicKey) (*Batch, error) {
 	if len(key) != ed25519.PublicKeySize {
 		return nil, fmt.Errorf("%w: public key of %d bytes", ErrBatch, len(key))
@@ -238,8 +238,8 @@ func (b *Batch) parseLeaves() ([]Receipt, error) {
 	return receipts, nil
 }
 
-// Extends reports whether appending the hashes of the verified batch b to the tree f yields
-// b.TreeSize and b.Root. If so, it appends them to f. Otherwise f is unchanged.
+// Extends reports whether the verified batch b continues the Merkle tree f, that is, whether appending the batch's
+// receipt hashes to f yields b.TreeSize and b.Root. If so, it appends them to f. Otherwise f is unchanged.
 func (b *Batch) Extends(f *Frontier) bool {
 	next := f.Clone()
 	if next.size > maxLeaves-uint64(len(b.Hashes)) {

@@ -165,8 +165,8 @@ func TestTotalsSaturateInsteadOfOverflowing(t *testing.T) {
 	}
 }
 
-// TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory sends as many sums as fit into a batch of one
-// receipt.
+// TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory decodes a malicious batch that claims one receipt
+// but is filled with usage totals.
 func TestBatchWithMoreTotalsThanReceiptsIsRejectedWithBoundedMemory(t *testing.T) {
 	body := append(make([]byte, 32), "["+strings.Repeat("{},", 300_000)+"{}]\n"...)
 	var before, after runtime.MemStats

@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// AppendLeaf appends one leaf of the tree for a caller that builds the inclusion proof of request. It
-// appends the canonical receipt if it belongs to that request, and otherwise only its LeafHash, so
-// that other requests stay private. The length precedes the data as a uvarint.
+// AppendLeaf appends one leaf of the receipts' Merkle tree to dst, for a reader that builds the inclusion proof of
+// request. It appends the encoded receipt canonical if it belongs to that request, and otherwise only its LeafHash,
+// so that other requests stay private. The length precedes the data as a uvarint.
 func AppendLeaf(dst, canonical []byte, request bulkhead.RequestID) []byte {
 	// The pattern cannot match inside a JSON string, because quotes are escaped there.
 	if !bytes.Contains(canonical, []byte(`"request_id":"`+string(request)+`"`)) {

@@ -60,7 +60,7 @@ type Receipt struct {
 	Clamped   int64 `json:"clamped,omitempty"` // max output tokens, if the gateway imposed a maximum
 	// For GPU slice usage: name of the SliceClaim that reserved the slice.
 	Claim    string `json:"claim,omitempty"`
-	Interval string `json:"interval,omitempty"` // slice usage only: ID of the charged interval
+	Interval string `json:"interval,omitempty"` // only for GPU slice usage: ID of the charged time interval
 	// Milliseconds of GPU slice time that are charged; 0 in the receipt of a request.
 	HeldMS  int64  `json:"held_ms,omitempty"`
 	Profile string `json:"profile,omitempty"` // slice usage only: MIG profile, GPU model or "cpu"

@@ -62,7 +62,8 @@ type Totals struct {
 	HeldMS      int64          `json:"held_ms,omitempty"`     // milliseconds during which the tenant held a GPU slice
 	Estimated   int64          `json:"estimated,omitempty"`   // tokens in receipts whose usage is partly estimated
 	Suspect     int64          `json:"suspect,omitempty"`     // number of receipts that omit implausible usage
-	Corrected   bulkhead.Total `json:"corrected,omitzero"`    // manual corrections, negative for a refund; not included in Cost
+	// Manual corrections of the cost, negative for a refund; not in Cost.
+	Corrected bulkhead.Total `json:"corrected,omitzero"`
 }
 
 // counters returns pointers to all integer fields of t.

@@ -13,12 +13,12 @@ import (
 
 // Maximum lengths of a receipt's strings, in bytes.
 const (
-	maxNameLen            = 63  // project, environment, service account, provider, endpoint, key ID
+	maxNameLen            = 63  // maximum length of a project, environment, account, provider, endpoint or key ID
 	maxErrorCodeLen       = 48  // maximum length of an error code
 	maxCurrencyLen        = 16  // maximum length of a currency name
-	maxModelLen           = 128 // model, upstream model
-	maxTextLen            = 256 // key owner, user, feature, masked values, instructions
-	maxPriceBookLen       = 84  // price book name with its generation
+	maxModelLen           = 128 // maximum length of a model name
+	maxTextLen            = 256 // maximum length of free text, such as a key owner, user or feature tag
+	maxPriceBookLen       = 84  // maximum length of a price book's name with its version
 	maxUsageIntervalIDLen = 200 // maximum length of the ID of a GPU slice usage interval
 )
 
@@ -99,8 +99,8 @@ func (r *Receipt) validateStrings() error {
 	return nil
 }
 
-// validateSliceUsage checks that r has either the fields of a request or those of slice usage, but
-// not both. MaxReceipt relies on this.
+// validateSliceUsage checks that r has either the fields of a request or those of billed GPU slice time, but not
+// both. MaxReceipt relies on this.
 func (r *Receipt) validateSliceUsage() error {
 	isSliceUsage := r.HeldMS > 0
 	switch {
@@ -134,9 +134,9 @@ func (r *Receipt) validateAmounts() error {
 	return nil
 }
 
-// Sanitize repairs the strings that clients and providers control, so that they cannot make a receipt
-// invalid and its settlement fail. It replaces invalid UTF-8, control characters and invisible
-// characters with U+FFFD, and truncates long strings at a character boundary.
+// Sanitize repairs the strings that clients and providers control, so that they cannot make a receipt invalid and
+// thereby prevent it from being recorded. It replaces invalid UTF-8, control characters and invisible characters with
+// U+FFFD, and truncates long strings at a character boundary.
 func (r *Receipt) Sanitize() {
 	sanitizeString(&r.Model, maxModelLen)
 	sanitizeString(&r.UpstreamModel, maxModelLen)

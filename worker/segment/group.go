@@ -56,8 +56,8 @@ type Group struct {
 
 // Errors returned when a group cannot be parsed.
 var (
-	// ErrNoGroup means that the data is zeros, a torn write or corrupt. Reader.CheckTornWrite
-	// distinguishes these cases.
+	// ErrNoGroup means that the data is not a complete group of records: it is zeros, a torn write or corrupt.
+	// Reader.CheckTornWrite distinguishes these cases.
 	ErrNoGroup = errors.New("no complete group")
 	// ErrForged means that all checksums match but the contents are impossible, so the cause is not
 	// accidental corruption.
@@ -89,7 +89,8 @@ func ChainHash(before *[32]byte, first uint64, body []byte) (after [32]byte) {
 	return after
 }
 
-// SectorsFor returns the number of sectors that a group with n bytes of ciphertext occupies.
+// SectorsFor returns the number of sectors that a group (the records of one disk write) with n bytes of ciphertext
+// occupies.
 func SectorsFor(n int) int { return (GroupHeaderSize + n + SectorPayloadSize - 1) / SectorPayloadSize }
 
 // AppendSectors splits a group into sectors and appends them to dst. seed is Header.Seed, and body is

@@ -46,7 +46,7 @@ type Header struct {
 	Size      int64    // size of the file in bytes
 	First     uint64   // sequence number of the segment's first record
 	PrevFirst uint64   // first record of the previous segment; 0 for the journal's first segment
-	PrevEnd   int64    // file offset at which the groups of the previous segment end
+	PrevEnd   int64    // file offset at which the records of the previous segment end
 	Chain     [32]byte // chain hash before the record First
 	Salt      [32]byte // random input to the segment's encryption key and checksums
 }

@@ -11,9 +11,9 @@ import (
 // readAheadSize is the number of bytes that a Reader reads at once. It is a multiple of SectorSize.
 const readAheadSize = 128 << 10
 
-// Reader reads the groups of one segment in order. Once Next returns false, Offset is the end of the
-// valid groups, and Err is non-nil only after an I/O error or a forged group. A Reader is not safe for
-// concurrent use.
+// Reader reads the groups (the records of one disk write each) of one segment file in order. Once Next returns false,
+// Offset is the end of the valid groups, and Err is non-nil only after an I/O error or a forged group. A Reader is
+// not safe for concurrent use.
 type Reader struct {
 	file      io.ReaderAt
 	size      int64

@@ -267,7 +267,8 @@ func FuzzParseHeader(f *testing.F) {
 	})
 }
 
-// FuzzParseGroup also generates sectors with valid checksums and arbitrary contents.
+// FuzzParseGroup parses arbitrary bytes as a group of records. It also wraps such bytes in sectors with valid
+// checksums, to reach the code behind the checksum test.
 func FuzzParseGroup(f *testing.F) {
 	s := sampleSegment()
 	f.Add(s.bytes[SectorSize:], uint64(5), false)

@@ -135,12 +135,14 @@ type Accountant struct {
 	// a file of records lost in a failover was interrupted (see recoverRecordsLostInFailover). Only
 	// maintenanceLoop uses it.
 	unfinishedByLostRecordsFile map[string]*unfinishedRequests
-	recentRequests              recentRequests // lets CheckResend tell whether a resent request has already run
-	networks                    clientNetworks
-	epoch                       bulkhead.Epoch // set by Begin
-	epochBegun                  bool           // Begin has succeeded
+	// Lets CheckResend tell whether a request that the gateway sent again has already run.
+	recentRequests recentRequests
+	networks       clientNetworks
+	epoch          bulkhead.Epoch // set by Begin
+	epochBegun     bool           // Begin has succeeded
 
-	// The tenant's tier is "dedicated", so every request is recorded on the replicas before it is sent.
+	// The tenant's service tier is "dedicated", so the journal's replicas must have a record of every request before
+	// it is sent to a provider.
 	isDedicatedTier    atomic.Bool
 	timeZone           atomic.Pointer[time.Location]
 	retention          atomic.Pointer[retentionTable]
@@ -149,8 +151,8 @@ type Accountant struct {
 
 	scoreMu sync.Mutex // held while RecordScore counts a request's scores and adds one
 
-	// settleMu is read-locked while a reservation and its journal record change together, and
-	// write-locked while a checkpoint reads both.
+	// settleMu is read-locked while a request's reservation in the limit counters and its journal record change
+	// together, and write-locked while a checkpoint reads both.
 	settleMu sync.RWMutex
 
 	journalFailed     chan struct{} // closed when a disk error has made the journal unwritable
@@ -161,7 +163,8 @@ type Accountant struct {
 	closeErr          error
 }
 
-// Open opens the journal and sets up the limits of cfg.TenantConfig. The counters are empty until Begin.
+// Open opens the journal and sets up the limits of cfg.TenantConfig. The limits' usage counters are empty until Begin
+// restores them.
 func Open(cfg Config) (*Accountant, error) {
 	limiter, err := limits.New(cfg.Tenant, cfg.TenantConfig)
 	if err != nil {
@@ -227,7 +230,8 @@ func (a *Accountant) LastSeq() uint64 {
 	return seq
 }
 
-// SetTenantConfig applies the limits and settings in cfg, and retries the waiting requests.
+// SetTenantConfig applies the limits and settings in cfg, and checks whether the new limits admit any of the queued
+// requests.
 func (a *Accountant) SetTenantConfig(cfg *control.TenantConfig) {
 	if err := a.limiter.SetTenantConfig(cfg); err != nil {
 		a.cfg.Log.Error("apply the tenant's limits", zap.Uint64("rev", cfg.Rev), zap.Error(err))
@@ -285,7 +289,7 @@ func (a *Accountant) RecordRefusal(rec receipt.Receipt, details receipt.Details,
 	rec.Attempt = 0
 	p, err := a.appendReceipt(journal.KindRefuse, journal.Written, &rec, details.Encode())
 	if err != nil {
-		a.idempotencyKeys.Release(rec.Request) // nothing was sent
+		a.idempotencyKeys.Release(rec.Request) // the request never reached a provider, so its key may be used again
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
@@ -297,9 +301,9 @@ func (a *Accountant) RecordRefusal(rec receipt.Receipt, details receipt.Details,
 // hanging if the disk hangs.
 const durabilityTimeout = 5 * time.Second
 
-// appendReceipt appends rec to the journal and queues it for the ledger and the request log. It sets
-// rec.Seq, Epoch and SettledAt, and Salt if that is missing. details is an encoded receipt.Details, which
-// the ledger does not get.
+// appendReceipt appends rec to the journal and queues it for the cluster's usage ledger and the request log. It sets
+// rec.Seq, Epoch and SettledAt, and Salt if that is missing. details is an encoded receipt.Details, which the ledger
+// does not get.
 func (a *Accountant) appendReceipt(
 	kind journal.Kind, level journal.Durability, rec *receipt.Receipt, details []byte,
 ) (journal.Pending, error) {
@@ -386,16 +390,16 @@ func (a *Accountant) syncReplicas(ctx context.Context) {
 	_ = a.signalIfJournalFailed(a.journal.Flush(ctx, journal.Replicated))
 }
 
-// BatchDue returns a channel that receives a value when a batch should be sent without waiting for the
-// next interval.
+// BatchDue returns a channel that receives a value when a batch of receipts should be sent to the usage ledger
+// without waiting for the next interval.
 func (a *Accountant) BatchDue() <-chan struct{} { return a.outbox.batchDue }
 
 // FlushReceipts asks for all queued receipts to be sent to the ledger without delay, by making BatchDue fire until
 // they are sent. It returns the sequence number of the last one, and does not block.
 func (a *Accountant) FlushReceipts() uint64 { return a.outbox.flush() }
 
-// Ack records that the ledger has committed every journal record up to seq, and deletes segments that
-// are no longer needed. It fails if no batch up to seq was sent.
+// Ack records that the cluster's usage ledger has committed the receipts of all journal records up to seq, and
+// deletes journal segment files that are no longer needed. It fails if the receipts up to seq have not been sent yet.
 func (a *Accountant) Ack(seq uint64) error {
 	if err := a.outbox.acknowledge(seq); err != nil {
 		return err
@@ -430,7 +434,7 @@ func (a *Accountant) Close() error {
 		a.background.Wait()
 		a.recentRequests.close()
 		var checkpointErr error
-		if a.epochBegun { // otherwise the counters may reflect an incomplete replay
+		if a.epochBegun { // otherwise the limit counters may be only partly restored and must not be saved
 			checkpointErr = a.writeCheckpoint(journal.Synced)
 		}
 		a.closeErr = errors.Join(checkpointErr, a.indexer.close(), a.journal.Close())

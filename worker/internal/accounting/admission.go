@@ -18,7 +18,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Attempt describes an upstream attempt before it is made. The Receipt is the template of its receipt.
+// Attempt describes one try at sending a request to a provider, before it is made. The embedded Receipt holds the
+// fields of the attempt's usage receipt that are known in advance.
 type Attempt struct {
 	receipt.Receipt
 	Details     receipt.Details       // stored with the final receipt
@@ -29,18 +30,20 @@ type Attempt struct {
 	Idempotency *idempotency.Record // nil if the request has no idempotency key
 }
 
-// Plan describes an attempt and the usage to reserve for it.
+// Plan describes an upstream attempt and the tokens and cost to reserve for it against the limits.
 type Plan struct {
 	Attempt Attempt
 	Limits  limits.Request
 }
 
-// Admission is an admitted request. It is not safe for concurrent use, and must be ended with Settle.
+// Admission is a request that the rate limits and budgets have allowed to run. It is not safe for concurrent use, and
+// must be ended with Settle.
 type Admission struct {
 	accountant  *Accountant
 	current     Attempt
 	reservation *limits.Reservation
-	// Functions that Settle calls to release the reservations of earlier attempts that may have been charged.
+	// Functions that Settle calls to close the limit reservations of this request's failed attempts for which the
+	// provider may have charged.
 	deferredSettlements []func()
 	pendingIntentWrite  journal.Pending // handle of the newest journal record that announces an upstream attempt
 	settled             atomic.Bool
@@ -149,8 +152,9 @@ func (adm *Admission) start(attempt Attempt, reservation *limits.Reservation) er
 	return nil
 }
 
-// writeIntent appends a KindIntent or KindExtend record for the current attempt. The record holds the
-// reservation and the receipt to use if the attempt's outcome remains unknown.
+// writeIntent appends the journal record that announces the current upstream attempt (KindIntent) or raises its
+// reserved tokens (KindExtend). The record holds the reserved amounts, and the receipt to use if a crash leaves the
+// attempt's outcome unknown.
 func (adm *Admission) writeIntent(kind journal.Kind) error {
 	tokens, cost := adm.accountant.limiter.Reserved(adm.reservation)
 	fallback := adm.unknownOutcomeReceipt(cost)
@@ -160,8 +164,9 @@ func (adm *Admission) writeIntent(kind journal.Kind) error {
 	case kind == journal.KindExtend:
 		level = journal.Written // do not stall the stream: the provider has already generated the tokens
 	case adm.reservation.Counted || adm.current.Idempotency != nil || adm.accountant.isDedicatedTier.Load():
-		// Limits are exact only if a replaced worker cannot start attempts. Waiting for the replicas
-		// ensures that, because they reject its records. It also lets idempotency keys survive a failover.
+		// Limits are exact only if a worker that was replaced in a failover cannot start upstream attempts. Waiting
+		// for the replicas ensures that, because they reject such a worker's records. It also lets idempotency keys
+		// survive a failover.
 		level = journal.Replicated
 		fallback.Status = statusAwaitsReplicas
 	}
@@ -175,8 +180,8 @@ func (adm *Admission) writeIntent(kind journal.Kind) error {
 	return adm.accountant.signalIfJournalFailed(err)
 }
 
-// unknownOutcomeReceipt returns the receipt that recovery records if the current attempt is never
-// settled. reservedCost becomes the upper bound of its cost.
+// unknownOutcomeReceipt returns the receipt to record if the process crashes before the current upstream attempt has
+// ended. reservedCost becomes the upper bound of its cost.
 func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt.Receipt {
 	r := adm.current.Receipt
 	r.Epoch = adm.accountant.epoch
@@ -195,8 +200,8 @@ func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt
 	return r
 }
 
-// waitForIntent waits until the journal record that announces the current upstream attempt is durable. If that
-// fails or ctx has ended, it ends the request with a final receipt and returns a alreadySettledError.
+// waitForIntent waits until the journal record that announces the current upstream attempt is durable. If that fails
+// or ctx has ended, it ends the request with a final receipt and returns an alreadySettledError.
 func (adm *Admission) waitForIntent(ctx context.Context) error {
 	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
@@ -249,13 +254,14 @@ func (adm *Admission) Bounded() bool { return adm.reservation.Bounded }
 // ReservedOutput returns the number of reserved output tokens, summed over all choices.
 func (adm *Admission) ReservedOutput() int64 { return adm.reservation.Output }
 
-// MaxOutput returns the most output tokens that the limits had room for at admission, summed over all
-// choices.
+// MaxOutput returns the most output tokens that the limits had room for at admission, summed over all choices (the n
+// alternative completions of a request).
 func (adm *Admission) MaxOutput() int64 { return adm.reservation.MaxOutput }
 
-// EnsureOutput extends the reservation, if necessary, to cover the output tokens generated so far. If
-// only other reservations are in the way, it waits up to extendTimeout for them, ahead of all requests
-// that are not admitted yet. If it returns false, the caller must end the stream.
+// EnsureOutput makes sure that the tokens reserved against the limits cover the output tokens that the stream has
+// generated so far, and reserves more if necessary. If only the reservations of other requests are in the way, it
+// waits up to extendTimeout for them, ahead of all requests that are not admitted yet. If it returns false, the
+// caller must end the stream.
 func (adm *Admission) EnsureOutput(ctx context.Context, output int64) bool {
 	if adm.TryExtend(output) {
 		return true
@@ -299,7 +305,8 @@ func (adm *Admission) TryExtend(output int64) bool {
 		}
 	}
 
-	// A crash would lose an extension without a record, so the stream ends if it cannot be written.
+	// After a crash, the additional tokens would not be counted unless the journal has them, so the stream ends if
+	// the record cannot be written.
 	if err := adm.writeIntent(journal.KindExtend); err != nil {
 		return false
 	}
@@ -308,10 +315,11 @@ func (adm *Admission) TryExtend(output int64) bool {
 }
 
 const (
-	// extensionStepTokens is the preferred number of tokens by which a reservation is extended. Each extension
-	// writes a journal record.
+	// extensionStepTokens is the preferred number of tokens by which the reservation of a running stream is raised.
+	// Each extension writes a journal record.
 	extensionStepTokens = 512
-	// extendTimeout is how long a stream may pause for an extension before it is ended.
+	// extendTimeout is how long a stream may pause to wait for the limits to allow more output tokens, before it is
+	// ended.
 	extendTimeout = 5 * time.Second
 )
 
@@ -326,7 +334,8 @@ var ErrLimitExceeded = errors.New("the limits have no room for another attempt")
 // ErrReplicationTimeout and that of ctx. After any error, nothing may be sent upstream, and the
 // admission must still be settled.
 func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error {
-	if err := adm.accountant.journal.Health(); err != nil { // the current attempt can still be settled
+	// No new attempt may start, but the current one can still get its receipt.
+	if err := adm.accountant.journal.Health(); err != nil {
 		return ErrJournalUnavailable.WithCause(adm.accountant.signalIfJournalFailed(err))
 	}
 

@@ -15,7 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// archiveState tracks how far the journal's receipts have been copied to the cluster's archive. The
+// archiveState tracks how far the journal's receipts have been copied to the cluster's long-term receipt archive. The
 // journal deletes only receipts that are archived.
 type archiveState struct {
 	aead        cipher.AEAD
@@ -25,7 +25,7 @@ type archiveState struct {
 
 // Bundle is a run of consecutive receipts for the archive, compressed and encrypted with the tenant's key.
 type Bundle struct {
-	Seq   uint64       // journal record of the last receipt
+	Seq   uint64       // journal sequence number of the last receipt
 	Until int64        // settlement time of the last receipt in Unix milliseconds
 	Root  receipt.Hash // root of the Merkle tree of the bundle's receipts
 	File  []byte       // the encrypted content

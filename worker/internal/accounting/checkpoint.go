@@ -12,10 +12,10 @@ import (
 // recovery must replay. A request writes about four.
 const recordsPerCheckpoint = 100_000
 
-// checkpointDue reports whether a checkpoint should be written now. One is due every recordsPerCheckpoint
-// records. One is also due if recovery needs more than Config.ReplayBytes and a checkpoint would free a
-// segment. The journal keeps everything that recovery needs, so a small quota would otherwise fill up
-// permanently.
+// checkpointDue reports whether a checkpoint of the limit counters should be written now. One is due every
+// recordsPerCheckpoint journal records. One is also due if crash recovery would replay more than Config.ReplayBytes
+// and a checkpoint would allow a segment file to be deleted. The journal keeps everything that recovery needs, so a
+// small disk quota would otherwise fill up permanently.
 func (a *Accountant) checkpointDue() bool {
 	at, oldest := a.checkpointer.currentSeqs()
 	if a.LastSeq() >= at+recordsPerCheckpoint {

@@ -21,8 +21,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
 )
 
-// runRequest admits and settles one request. n selects whether the request is extended, retried or
-// canceled. Errors are ignored, because callers close or kill the Accountant while requests are running.
+// runRequest runs one request from admission to its final receipt. n selects whether the request reserves more output
+// tokens, is retried or is canceled. Errors are ignored, because callers close or kill the Accountant while requests
+// are running.
 func (a *Accountant) runRequest(ctx context.Context, n int) {
 	id := newID()
 	ticket := queue.Ticket{Key: "key_bot", Resources: a.QueueResources(botScope)}
@@ -72,8 +73,8 @@ type snapshotFile struct {
 	raw       []byte
 }
 
-// The test takes checkpoints while requests are running. For each checkpoint, recovery from it must
-// produce the same counters as replaying the journal from the first record up to its marker.
+// The test saves checkpoints of the limit counters while requests are running. Recovery from each checkpoint must
+// produce the same counters as replaying the whole journal up to the record that refers to that checkpoint.
 func TestCheckpointUnderLoadMatchesJournalReplay(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	stop := make(chan struct{})
@@ -109,8 +110,8 @@ func TestCheckpointUnderLoadMatchesJournalReplay(t *testing.T) {
 	}
 }
 
-// countersAfterReplay returns the counters that result from replaying the journal up to record end. If file is not
-// nil, the replay starts from that checkpoint, whose marker must be record end.
+// countersAfterReplay returns the limit counters that result from replaying the journal up to record end. If file is
+// not nil, the replay starts from that checkpoint, and record end must be the one that refers to the file.
 func (f *fixture) countersAfterReplay(end uint64, file []byte) string {
 	f.t.Helper()
 	limiter, err := limits.New("acme", accountingtest.TenantConfig(generousLimits()))
@@ -148,8 +149,9 @@ func (f *fixture) countersAfterReplay(end uint64, file []byte) string {
 	return formatCounters(limiter.Snapshot())
 }
 
-// restoreCheckpointInto restores the checkpoint file with the given marker record into limiter. It returns the
-// checkpoint's record and the oldest record that recovery needs.
+// restoreCheckpointInto loads a checkpoint file into limiter. marker is the sequence number of the journal record
+// that refers to the file. It returns the sequence numbers of the last record that the checkpoint includes and of the
+// oldest record that recovery needs.
 func (f *fixture) restoreCheckpointInto(limiter *limits.Limiter, marker uint64, file []byte) (at, oldest uint64) {
 	f.t.Helper()
 	var data []byte
@@ -172,8 +174,8 @@ func (f *fixture) restoreCheckpointInto(limiter *limits.Limiter, marker uint64, 
 	return at, oldest
 }
 
-// A settlement changes the counters before it appends its record. A checkpoint between these two steps
-// would be inconsistent with the journal, so it has to wait.
+// Finishing a request first changes the limit counters and then appends a journal record. A checkpoint between these
+// two steps would be inconsistent with the journal, so it has to wait.
 func TestCheckpointWaitsWhileRequestUsageIsBeingRecorded(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	f.settleMu.RLock()
@@ -264,7 +266,8 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 	}
 }
 
-// fillUntilSegmentDeleted runs and commits requests until the journal has deleted its first segment.
+// fillUntilSegmentDeleted runs requests and commits their receipts to the ledger until the journal has deleted its
+// first segment.
 func (f *fixture) fillUntilSegmentDeleted() {
 	f.t.Helper()
 	for f.journal.Oldest() == 1 {

@@ -94,7 +94,8 @@ func (c *checkpointer) commit(at, oldest uint64) {
 	c.removeAllExcept(at)
 }
 
-// setCurrent sets the checkpoint that the next recovery will use.
+// setCurrent sets the checkpoint that the next recovery will use. It includes the journal records up to the sequence
+// number at, and the replay starts at oldest.
 func (c *checkpointer) setCurrent(at, oldest uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -223,7 +224,8 @@ func (c *checkpointer) currentSeqs() (at, oldest uint64) {
 	return c.checkpointSeq, c.replayFromSeq
 }
 
-// lastUnneededSeq returns the last record that neither recovery nor the ledger needs.
+// lastUnneededSeq returns the sequence number up to which neither crash recovery nor the usage ledger needs the
+// journal's records.
 func (c *checkpointer) lastUnneededSeq() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -28,7 +28,8 @@ const MaxContentSize = 64 << 10
 // the journal may need the space for receipts.
 func (a *Accountant) hasSpaceForContent(size int64) bool {
 	indexed, seq := a.indexer.contentSize()
-	unindexed := min(a.journal.BytesAfter(seq), a.loggedContentBytes.Load()) // an upper bound
+	// Upper bound of the logged bytes that the request log has not counted yet.
+	unindexed := min(a.journal.BytesAfter(seq), a.loggedContentBytes.Load())
 	quota := a.journal.Quota()
 	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDeletableRecordSeq()) <= quota/8*5
 }
@@ -131,7 +132,8 @@ func (q *logQueryPostProcessor) readContent(r *receipt.Receipt, line []byte) (*C
 	return q.contentByRequest[r.Request], nil
 }
 
-// contentSeqOf extracts receipt.Details.ContentSeq from encoded details or from a request log record.
+// contentSeqOf returns the journal sequence number of a request's logged prompt (receipt.Details.ContentSeq), given
+// the request's JSON-encoded details or its request log entry.
 func contentSeqOf(details []byte) uint64 {
 	var f struct{ Content uint64 }
 	_ = json.Unmarshal(details, &f) // fails only if details is empty

@@ -55,7 +55,7 @@ func TestRetryReservesTokensAgainIfProviderMayHaveChargedForFailedAttempt(t *tes
 		name            string
 		ceiling         int64 // daily token limit; each attempt reserves 30
 		settled         bool  // the request ends before the crash
-		used, afterward int64 // tokens counted before and after the crash
+		used, afterward int64 // tokens counted against the limit before and after the crash
 	}{
 		{"no budget", 59, true, 30, 30},
 		{"crash during the second attempt", 60, false, 60, 60},
@@ -243,7 +243,7 @@ func TestCrashBetweenRetriesYieldsOneFinalReceiptAcrossRestarts(t *testing.T) {
 	}
 }
 
-// If Begin fails, the counters may reflect an incomplete replay, so Close must not save them.
+// If Begin fails, the limit counters may be only partly restored from the journal, so Close must not save them.
 func TestFailedStartupRecoveryWritesNoCheckpoint(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)

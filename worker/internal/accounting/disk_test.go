@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Once the journal has reached its quota, new requests are refused, but running requests can still settle.
+// Once the journal has reached its disk quota, new requests are refused, but running requests can still write their
+// receipts.
 func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 	cfg := configIn(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 512<<10
@@ -34,7 +35,8 @@ func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 	if !unavailable || !errors.Is(err, ErrLowSpace) {
 		t.Fatalf("beyond the quota: %v, want %s", err, ErrJournalUnavailable.Code)
 	}
-	// Refusals use up the space that is not reserved for settlements. After that, they fail too.
+	// Receipts of refused requests use up the disk space that is not reserved for running requests. After that, even
+	// recording a refusal fails.
 	for {
 		rec := newAttempt(newID()).Receipt
 		rec.Status = 400
@@ -101,8 +103,8 @@ func TestFailedDiskSyncMakesAllLaterAccountingFail(t *testing.T) {
 	}
 }
 
-// Admit returns only after the intent is synced. If the client disconnects during that wait, the request
-// costs nothing.
+// Admit returns only after the journal record that announces the upstream attempt is synced to disk. If the client
+// disconnects during that wait, the request costs nothing.
 func TestRequestIsAdmittedOnlyAfterItsJournalRecordIsSynced(t *testing.T) {
 	cfg, disk := configIn(t.TempDir()), accountingtest.NewDisk()
 	cfg.FS = disk
@@ -144,8 +146,8 @@ func TestSettlingARequestTwiceFails(t *testing.T) {
 	}
 }
 
-// The bill and the limits count the reported usage regardless of the reservation, also after a restart.
-// Only implausible token counts are discarded.
+// The bill and the limits count the usage that the provider reports, even beyond the amount reserved for the request,
+// also after a restart. Only implausible token counts are discarded.
 func TestReportedUsageIsChargedInFull(t *testing.T) {
 	type u = bulkhead.Usage
 	const limit = 1000

@@ -21,7 +21,7 @@ type epochHistory []epochSpan
 // epochSpan is the entry of one epoch in an epochHistory.
 type epochSpan struct {
 	epoch            bulkhead.Epoch
-	lastAccountedSeq uint64 // sequence number of the epoch's last record that was counted; 0 for the current epoch
+	lastAccountedSeq uint64 // last counted journal record of the epoch (sequence number); 0 for the current epoch
 }
 
 // maxEpochSpans is the number of epochs that an epochHistory keeps. More might not fit into one record.
@@ -63,7 +63,7 @@ func (h epochHistory) markAccounted(e bulkhead.Epoch, seq uint64) {
 	}
 }
 
-// replay updates h from the next record of a replay.
+// replay updates the history from r. Crash recovery calls it for each journal record in order.
 func (h *epochHistory) replay(r journal.Record) {
 	if r.Kind == journal.KindEpochHistory {
 		*h = decodeEpochHistory(r.Data)

@@ -25,7 +25,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// botScope is the scope of the API key key_bot in accountingtest.TenantConfig.
+// botScope is the project, environment and service account of the API key key_bot in accountingtest.TenantConfig.
 var botScope = limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}
 
 // fullOrShort returns full, or short if the tests run with -short.
@@ -211,7 +211,7 @@ func formatCounters(b []byte) string {
 	for range 5 {
 		signed()
 	}
-	next() // skip the next reservation ID, since reservations without an intent leave gaps
+	next() // skip the next reservation ID: a replay cannot see IDs that never reached the journal
 	for n := next(); n > 0; n-- {
 		level := b[0]
 		b = b[1:]
@@ -250,9 +250,9 @@ type requestSummary struct {
 	lastReceipt                    receipt.Receipt
 }
 
-// summarizeJournal returns a summary of every request in the journal, by request ID, without using the
-// recovery code. A request's usage is that of its receipts, plus the whole reservation of its newest intent
-// if the outcome is unknown.
+// summarizeJournal returns a summary of every request in the journal, by request ID, without using the recovery code.
+// A request's usage is that of its receipts, plus the whole reservation of its newest upstream attempt if the outcome
+// is unknown.
 func summarizeJournal(t testing.TB, j *journal.Journal) map[string]*requestSummary {
 	t.Helper()
 	out := map[string]*requestSummary{}
@@ -339,8 +339,9 @@ func (f *fixture) checkConsistency() map[string]*requestSummary {
 	return all
 }
 
-// recoverAndCheck recovers a crash image three times: without its checkpoint, with it, and again after that
-// recovery. All three must be consistent and have the same counters. It returns the requests in the journal.
+// recoverAndCheck recovers the directory image, which holds the files that a crashed worker left, three times:
+// without its checkpoint, with it, and again after that recovery. All three must be consistent and have the same
+// counters. It returns the requests in the journal.
 func recoverAndCheck(t testing.TB, image string, ledger *accountingtest.Ledger) map[string]*requestSummary {
 	t.Helper()
 	scratch := copyFilesAsAfterCrash(t, image)

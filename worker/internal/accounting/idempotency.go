@@ -92,7 +92,8 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 			return chunk.Append(dst)
 		})
 		if err != nil {
-			// The index may already count the failed chunk, so mark its bytes as missing again.
+			// The index of idempotency keys may already count the part of the response that could not be written, so
+			// mark its bytes as missing again.
 			a.idempotencyKeys.AddChunk(0, idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten})
 			a.cfg.Log.Warn("failed to store a response for idempotent replay",
 				zap.String("request_id", string(record.RequestID())), zap.Error(a.signalIfJournalFailed(err)))
@@ -102,7 +103,7 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 	}
 }
 
-// writeIdempotencyRecords appends the current state of the records to the journal.
+// writeIdempotencyRecords appends the current state of the given idempotency keys to the journal.
 func (a *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) error {
 	for batch := range slices.Chunk(records, maxRecordPartBytes/idempotency.RecordSize) {
 		_, err := a.journal.Append(journal.KindIdempotency, journal.Written, func(dst []byte, _ uint64) []byte {
@@ -115,9 +116,9 @@ func (a *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) err
 	return nil
 }
 
-// RecordReplay writes the receipt of a request that is served with the response to an earlier
-// request. When it returns, the receipts of both requests are as durable as after Settle. The error
-// wraps ErrJournalUnavailable or ErrReplicationTimeout; IsSettled tells whether the receipt exists.
+// RecordReplay writes the receipt of a retried request that is answered with the stored response of an earlier
+// request with the same idempotency key. When it returns, the receipts of both requests are as durable as after
+// Settle. The error wraps ErrJournalUnavailable or ErrReplicationTimeout; IsSettled tells whether the receipt exists.
 func (a *Accountant) RecordReplay(ctx context.Context, final receipt.Receipt, details receipt.Details) error {
 	final.Final, final.Outcome = true, bulkhead.Served
 	pending, err := a.appendReceipt(journal.KindRefuse, journal.Replicated, &final, details.Encode())

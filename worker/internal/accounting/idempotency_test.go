@@ -235,8 +235,8 @@ func TestIdempotencyKeysSurvivePowerFailure(t *testing.T) {
 	}
 }
 
-// A request with an idempotency key is admitted only once the replicas have its intent. They also get the
-// stored response, so another node can replay it after a failover.
+// A request with an idempotency key is admitted only once the replicas have the journal record that announces it.
+// They also get the stored response, so another node can replay it after a failover.
 func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -281,8 +281,8 @@ func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 	})
 }
 
-// If the journal has no space for a response, the request is still settled, and no part of the response is
-// ever replayed.
+// If the journal has no space for a response, the request still gets its receipt, and no part of the response is ever
+// replayed.
 func TestResponseIsNotStoredInFullJournal(t *testing.T) {
 	t.Parallel()
 	cfg := configIn(t.TempDir())

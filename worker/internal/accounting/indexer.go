@@ -55,7 +55,8 @@ func (ix *indexer) logIfOpen() *requestlog.Log {
 	}
 }
 
-// notify tells the request log that the journal has new records. Until it is open, that is not necessary.
+// notify tells the request log that the journal has new records. It does nothing until the request log is open,
+// because the log catches up then anyway.
 func (ix *indexer) notify() {
 	if log := ix.logIfOpen(); log != nil {
 		log.Notify()

@@ -68,7 +68,7 @@ type usageTotals struct {
 	cost, unknownCost                                                                                bulkhead.Money
 }
 
-// addTo adds y to the tally in all that belongs to the given dimensions.
+// addTo adds y to the entry of all for the dimensions n, which are the receipt fields by which usage is grouped.
 func (y usageTotals) addTo(all map[string]usageTotals, n *receipt.Dimensions) {
 	key := fmt.Sprint(n.Project, n.Env, n.Account, n.Key, n.Model, n.Day, n.Currency, n.Provider, n.UpstreamModel)
 	x := all[key]

@@ -18,8 +18,8 @@ const (
 	maxBatchPayload = receipt.MaxBatch - receipt.BatchOverhead - 16<<10
 )
 
-// outbox queues receipts for the ledger in journal order and packs them into batches. A batch covers only
-// replicated records, because the ledger must never be ahead of the journal.
+// outbox queues receipts for the cluster's usage ledger in journal order and packs them into batches. A batch covers
+// only replicated records, because the ledger must never count a record that a failover could still lose.
 type outbox struct {
 	tenant   bulkhead.TenantID
 	batchDue chan struct{} // receives a value when a batch should be sent immediately
@@ -57,8 +57,8 @@ func (o *outbox) begin(epoch bulkhead.Epoch, applied uint64, frontier []byte) er
 	return nil
 }
 
-// add queues a copy of the receipt raw of journal record seq, unless a batch already covers seq. Calls
-// must be in journal order.
+// add queues a copy of the encoded receipt raw, whose journal sequence number is seq, unless it has already been sent
+// in a batch. Calls must be in journal order.
 func (o *outbox) add(seq uint64, raw []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,7 +91,7 @@ func (o *outbox) signalIfDue() {
 	}
 }
 
-// newestQueuedSeq returns the journal record of the newest queued receipt. ok is false if there is none.
+// newestQueuedSeq returns the journal sequence number of the newest queued receipt. ok is false if there is none.
 func (o *outbox) newestQueuedSeq() (newest uint64, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

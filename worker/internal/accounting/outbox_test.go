@@ -28,8 +28,8 @@ func (f *fixture) verifiedBatch(pipelined bool) *receipt.Batch {
 	return b
 }
 
-// Each batch starts where the previous one ended and contains only synced records. Without pipelining,
-// only one batch is in flight.
+// Each batch of receipts starts at the journal record after the previous batch, and contains only synced records.
+// Unless NextBatch is called with pipelined set, only one batch awaits acknowledgment at a time.
 func TestReceiptBatchesCoverJournalWithoutGaps(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	if b := f.verifiedBatch(false); b != nil {

@@ -18,8 +18,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// startupReplicationTimeout limits the wait for the replicas to acknowledge the first records of an epoch. It is long
-// because a replica may have to catch up first.
+// startupReplicationTimeout limits the wait for the replicas to acknowledge the first records that a newly started
+// worker writes to the journal. It is long because a replica may have to catch up first.
 const startupReplicationTimeout = time.Minute
 
 // attemptID identifies an attempt of a request.
@@ -28,7 +28,7 @@ type attemptID struct {
 	number  int
 }
 
-// openIntent is the state of an unfinished request during recovery.
+// openIntent describes a request that crash recovery has found in the journal without a final receipt so far.
 type openIntent struct {
 	reservationID uint64          // ID of its limits.Reservation
 	receipt       receipt.Receipt // the receipt to record if no later record finishes the request
@@ -132,7 +132,7 @@ func (a *Accountant) restoreFromJournal(applied uint64) (*unfinishedRequests, er
 	a.idempotencyKeys.ReleaseUnsent(sent)
 	for _, id := range a.limiter.OpenIDs() {
 		if !openIDs[id] {
-			a.limiter.CancelID(id) // reserved without an intent, so nothing was sent
+			a.limiter.CancelID(id) // the journal announces no attempt for this reservation, so nothing was sent
 		}
 	}
 	return found, nil
@@ -175,7 +175,8 @@ func (a *Accountant) replayRecord(r journal.Record, updateLimits bool, found *un
 	return nil
 }
 
-// replayIntent applies a KindIntent or KindExtend record.
+// replayIntent applies a journal record that announces an upstream attempt (KindIntent) or raises its reserved tokens
+// (KindExtend) during crash recovery.
 func (a *Accountant) replayIntent(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
 	in, fallback, err := parseIntent(r.Data)
 	if err != nil {
@@ -194,7 +195,8 @@ func (a *Accountant) replayIntent(r journal.Record, updateLimits bool, found *un
 	return nil
 }
 
-// replaySettlement applies a KindSettle or KindUnknown record.
+// replaySettlement applies a journal record with the receipt of an upstream attempt (KindSettle or KindUnknown)
+// during crash recovery.
 func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
 	rec, err := receipt.Parse(r.Data)
 	if err != nil {
@@ -210,16 +212,18 @@ func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found
 		return nil
 	}
 
-	// If the attempt's fallback receipt is not Final, the request has already ended; see recoverLostIntent.
+	// open.receipt is the receipt that was prepared in case the attempt's outcome stays unknown. If it is not Final,
+	// the request already has its final receipt; see recoverLostIntent.
 	requestContinues := !rec.Final && open.receipt.Final
 	switch {
 	case requestContinues:
 		open.receipt = rec
 		found.betweenAttempts[id.request] = open
 		if isChargeUncertain(&rec) {
-			// This reservation stayed open until the request ended, so a checkpoint may still have it.
+			// The tokens reserved for this failed attempt stayed reserved until the whole request ended, so the
+			// restored checkpoint may still contain the reservation.
 			a.limiter.SettleUncertainID(open.reservationID, rec.Usage.Total(), rec.Cost)
-			clearCharge(&open.receipt) // rec has already charged it
+			clearCharge(&open.receipt) // the receipt rec already charges this attempt's usage
 		}
 	case !updateLimits:
 	case isChargeUncertain(&rec):
@@ -297,7 +301,7 @@ func (a *Accountant) finishInterruptedRequests(ctx context.Context, found *unfin
 	return a.waitDurable(ctx, last)
 }
 
-// sortedBySeq returns the intents in the order of their journal records.
+// sortedBySeq returns the unfinished upstream attempts in m in the order of their journal records.
 func sortedBySeq(m map[attemptID]*openIntent) []*openIntent {
 	return slices.SortedFunc(maps.Values(m), func(x, y *openIntent) int { return cmp.Compare(x.receipt.Seq, y.receipt.Seq) })
 }

@@ -134,7 +134,7 @@ func TestStartupWaitsUntilFirstJournalRecordsAreReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		f, _ := openReplicated(t, dir, ledger, nil, "")
-		if _, err := f.tryAdmit(); err != nil { // never settled
+		if _, err := f.tryAdmit(); err != nil { // this request is left unfinished
 			t.Fatal(err)
 		}
 		image := copyFilesAsAfterCrash(t, dir)
@@ -155,8 +155,8 @@ func TestStartupWaitsUntilFirstJournalRecordsAreReplicated(t *testing.T) {
 	})
 }
 
-// A node that has only the replicated journal restores all counters, receipts and open intents, even if
-// the start of the journal has been deleted.
+// A node that has only the replicated journal restores all limit counters, receipts and unfinished upstream attempts,
+// even if the start of the journal has been deleted.
 func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	dir := t.TempDir()
@@ -185,7 +185,7 @@ func TestFailoverRestoresStateFromReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := &fixture{Accountant: a, t: t, ledger: ledger, key: key}
-	// the outcome that recovery records
+	// Finish the open request with the unknown outcome that crash recovery would record for it.
 	f.settle(open, Result{Outcome: bulkhead.Failed, Code: "outcome_unknown", Status: 502, Unknown: true})
 	if got, want := formatCounters(n.limiter.Snapshot()), formatCounters(f.limiter.Snapshot()); got != want {
 		t.Errorf("counters before the failover:\n%safter it:\n%s", want, got)

@@ -22,8 +22,8 @@ var errMayHaveExecuted = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown,
 // IsSettled is true for it, because the original request writes the receipt.
 var ErrRunning error = &alreadySettledError{errMayHaveExecuted}
 
-// ErrNotExecuted is the error for a request that the gateway lost and cannot resend, although it was never
-// sent to a provider.
+// ErrNotExecuted is the error for a request whose connection between gateway and worker broke, and that the gateway
+// cannot send again. The request never reached a provider.
 var ErrNotExecuted = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerUnavailable, RetryAfter: time.Second,
 	Message: "The tenant's worker was restarted. The request was not carried out; send it again.",
@@ -40,9 +40,10 @@ type recentRequests struct {
 	maybeSentByID        map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
 }
 
-// resendSearchWindowRecords is the number of records that are searched for a request, counted back from the start of
-// the current epoch or, in a long epoch, from the newest record. That covers every request that still
-// awaits a response: its intent or receipt is recent, or Begin has recorded an unknown outcome for it.
+// resendSearchWindowRecords is the number of journal records that CheckResend searches for a request. They are
+// counted back from this worker process's first record or, if it has written many, from the newest record. That
+// covers every request that still awaits a response: it has a recent record, or Begin has recorded an unknown outcome
+// for it.
 const resendSearchWindowRecords = 20_000
 
 // maxClockSkew is the largest assumed difference between the clocks of two nodes.
@@ -130,8 +131,8 @@ func (recent *recentRequests) close() {
 
 var requestIDPrefix = []byte(`,"request_id":"`)
 
-// requestIDOf extracts the request ID from an intent or receipt without parsing it. That is safe because
-// only numbers and the tenant's name precede the ID.
+// requestIDOf extracts the request ID from the journal record of an upstream attempt or receipt without parsing it.
+// That is safe because only numbers and the tenant's name precede the ID.
 func requestIDOf(r journal.Record) (bulkhead.RequestID, bool) {
 	if r.Kind != journal.KindIntent && !r.Kind.IsReceipt() {
 		return "", false

@@ -10,8 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// After a crash, a resent request may run only if the journal has no record of it. If another node may have
-// served the tenant at that time, intents must also have been replicated.
+// After a crash, a resent request may run only if the journal has no record of it. If another node may have served
+// the tenant at that time, the missing record is proof only if requests had to be recorded on the replicas before
+// they were sent upstream.
 func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	first := openFixture(t, dir, ledger)

@@ -62,8 +62,9 @@ func (t retentionTable) lookup(r *receipt.Receipt) manifest.Retention {
 	return cmp.Or(t[projectEnv{r.Project, r.Env}], t[projectEnv{env: r.Env}], t[projectEnv{}])
 }
 
-// expireSegments marks the oldest segments for deletion if all their requests have expired at now. Like
-// all segments, they are deleted only after their receipts are archived. Only maintenanceLoop calls it.
+// expireSegments marks the journal's oldest segment files for deletion if all their requests have outlived their
+// retention period at the time now. Like all segments, they are deleted only after their receipts are archived. Only
+// maintenanceLoop calls it.
 func (a *Accountant) expireSegments(now time.Time) error {
 	retention := a.retention.Load()
 	var last, live uint64 // the last expired receipt, and the first record that must be kept
@@ -93,7 +94,8 @@ func (a *Accountant) expireSegments(now time.Time) error {
 	return a.writeCheckpoint(journal.Replicated)
 }
 
-// appendPadding appends size bytes of padding records to the journal.
+// appendPadding appends size bytes of padding records to the journal. They fill up the current segment file, because
+// only a full one can be deleted.
 func (a *Accountant) appendPadding(size int64) error {
 	zeros := make([]byte, min(size, maxRecordPartBytes))
 	for ; size > 0; size -= maxRecordPartBytes {

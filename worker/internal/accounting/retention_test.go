@@ -134,8 +134,8 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	openWith(t, configWithRequestLog(dir), ledger).serveWithContent("after a restart", "")
 }
 
-// Content beyond a quarter of the journal's quota is dropped, also after a restart. The requests themselves
-// are still logged.
+// Prompts and responses are no longer logged once they fill a quarter of the journal's disk quota, also after a
+// restart. The requests themselves are still logged.
 func TestLoggedPromptsAndResponsesUseAtMostQuarterOfDiskQuota(t *testing.T) {
 	cfg, ledger := configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 4<<20

@@ -129,7 +129,8 @@ func (p *sliceBillingProgress) add(r *receipt.Receipt) {
 // receipts before the checkpoint.
 const sliceProgressHeaderSize = 2 * 8
 
-// replay updates the progress from the next record of a replay.
+// replay updates how far GPU slice usage has been charged from r. Crash recovery calls it for each journal record in
+// order.
 func (p *sliceBillingProgress) replay(r journal.Record) error {
 	if r.Kind == journal.KindSliceUsage {
 		rec, err := receipt.Parse(r.Data)

@@ -52,8 +52,8 @@ func chargedMillis(t *testing.T, j *journal.Journal) map[string]int64 {
 	return out
 }
 
-// The test simulates repeated crashes, with and without checkpoints, and sends every interval again after
-// each restart.
+// The test simulates repeated crashes, with and without checkpoints, and sends every interval of GPU slice usage
+// again after each restart.
 func TestGPUSliceTimeIsChargedOnceDespiteCrashesAndResends(t *testing.T) {
 	for _, checkpoint := range checkpointVariants() {
 		t.Run("checkpoint "+checkpoint, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestGPUSliceTimeIsChargedOnceDespiteCrashesAndResends(t *testing.T) {
 	}
 }
 
-// An old interval that is sent again is not charged, even if the journal has deleted its receipts.
+// An old interval of GPU slice usage that is sent again is not charged, even if the journal has deleted its receipts.
 func TestResentGPUSliceTimeIsNotChargedAgainAfterItsReceiptsAreDeleted(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	cfg := configIn(dir)

@@ -22,7 +22,7 @@ import (
 // replicas deliver it.
 func (a *Accountant) recoverRecordsLostInFailover() {
 	names, err := a.journal.TruncatedFiles()
-	// Start with the file that ends latest, because it has the most outcomes.
+	// Start with the file whose last record is the newest, because it tells for the most attempts how they ended.
 	for _, name := range slices.Backward(names) {
 		err = errors.Join(err, a.recoverLostRecordsFile(name))
 	}
@@ -89,7 +89,7 @@ func (a *Accountant) recoverLostIntent(r journal.Record, found *unfinishedReques
 		in.id, fallback.Final = open.reservationID, open.receipt.Final
 	case r.Kind == journal.KindExtend || fallback.Status == statusAwaitsReplicas || a.epochs.isAccounted(fallback.Epoch, fallback.Seq):
 		return nil
-	case previous != nil: // the next attempt continues the same reservation
+	case previous != nil: // the request's next attempt takes over the tokens reserved for the previous one
 		in.id = previous.reservationID
 	default:
 		in.id = a.limiter.NewID()
@@ -114,7 +114,7 @@ func (a *Accountant) recoverLostSettlement(r journal.Record, found *unfinishedRe
 	}
 	open := found.intents[attemptIDOf(&rec)]
 	if open == nil {
-		return nil // recoverLostIntent has skipped its intent
+		return nil // recoverLostIntent has skipped the record that announced this attempt
 	}
 
 	rec.Final = rec.Final && open.receipt.Final

@@ -62,10 +62,11 @@ func openWithReplica(t testing.TB, dir string, ledger *accountingtest.Ledger, li
 	return f
 }
 
-// A node is partitioned and keeps serving, while another node takes over from a shorter copy of the journal.
-// The truncated suffixes then arrive in any order and repeatedly, between crashes and further failovers that
-// truncate more records. In the end, every synced intent must have exactly one outcome, which is the one in
-// the suffix unless recovery had already recorded another, and the counters must match the journal.
+// A node is cut off from the cluster and keeps serving, while another node takes over from a shorter copy of the
+// journal. Files with the lost records then arrive in any order and repeatedly, between crashes and further failovers
+// that lose more records. In the end, every upstream attempt that was synced to disk must have exactly one outcome:
+// the one in the lost records, unless recovery had already recorded another. The limit counters must match the
+// journal.
 func TestRecordsLostInFailoverAreCountedOnceWhenDeliveredLater(t *testing.T) {
 	for seed := range uint64(fullOrShort(20, 3)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 )
 
 // The provider's charge for an interrupted response without a usage report is unknown. The bill then has the
-// estimate, while the limit keeps the whole reservation, also after a restart. Other responses release the
-// unused part of their reservation.
+// estimate, while the limit counts all tokens that were reserved for the request, also after a restart. Other
+// responses release the unused part of their reservation.
 func TestInterruptedResponseCountsAllReservedTokensAgainstLimit(t *testing.T) {
 	usage := &bulkhead.Usage{Input: 5, Output: 2}
 	canceled := Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Usage: usage}
@@ -61,8 +61,8 @@ func TestInterruptedResponseCountsAllReservedTokensAgainstLimit(t *testing.T) {
 	}
 }
 
-// A stream that outgrows its reservation gets released tokens before the requests that wait for admission.
-// It is cut off only if those tokens are not enough.
+// A stream that needs more output tokens than it has reserved gets the tokens that finished requests release, ahead
+// of the queued requests. It is cut off only if those tokens are not enough.
 func TestRunningStreamGetsFreedTokensBeforeQueuedRequests(t *testing.T) {
 	cfg, dailyTokens := configIn(t.TempDir()), int64(100)
 	cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &dailyTokens}})

@@ -90,8 +90,8 @@ func New(cfg Config) *Registry {
 	}
 }
 
-// Adapter returns the adapter of p. If that is a plugin, it starts it if necessary and waits until
-// it is ready.
+// Adapter returns the adapter that translates requests for the provider p. If the adapter is a plugin, Adapter starts
+// the plugin's process if necessary and waits until it is ready.
 func (r *Registry) Adapter(ctx context.Context, p *control.Provider) (provider.Adapter, error) {
 	if adapter := r.builtInAdapters[p.Adapter]; adapter != nil && !p.Plugin {
 		return adapter, nil

@@ -13,7 +13,7 @@ const (
 	embeddingArrayPrefix = `"embedding":[`
 	// base64BlockBytes is the number of bytes that are encoded at once. As a multiple of 3 it needs no padding.
 	base64BlockBytes = 3 << 10
-	// maxNumberBytes is the length at which a number is truncated.
+	// maxNumberBytes is the length in bytes at which the text of a number in an embedding vector is truncated.
 	maxNumberBytes = 64
 )
 
@@ -45,7 +45,8 @@ func (e *Base64Encoder) Feed(chunk []byte) []byte {
 			}
 		default:
 			e.advanceMatch(c, isSpace)
-			if e.matchedPrefixLen < len(embeddingArrayPrefix) { // the bracket is withheld until the next byte is known
+			// Hold back "[" until the next byte shows whether numbers follow.
+			if e.matchedPrefixLen < len(embeddingArrayPrefix) {
 				out = append(out, c)
 			}
 		}

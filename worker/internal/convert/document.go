@@ -18,13 +18,13 @@ type Document struct {
 	KeepOutline bool
 
 	depth    int  // number of open objects and arrays
-	inArray  bool // the open value at depth 2 is an array
+	inArray  bool // the value being read directly below the top level is an array
 	inString bool
 	escaped  bool // the previous byte was an unescaped backslash
 
 	outline       []byte
 	stringBytes   int  // length of the current string so far
-	skippingArray bool // the rest of the current array is left out of the outline
+	skippingArray bool // the rest of the current array is left out of the abridged copy (see Outline)
 }
 
 // Outline returns an abridged copy of the document. It has all members, but long strings are

@@ -122,7 +122,8 @@ func (w *eventWriter) writeOutputItem(index string, item []byte) {
 	w.writeEvent("response.output_item.done", "output_index", index, "item", string(item))
 }
 
-// writeContentPart writes the events of a content part. position holds the members that locate it.
+// writeContentPart writes the events of a content part. position alternates the names and values of the JSON members
+// that say which output item and part the events belong to.
 func (w *eventWriter) writeContentPart(position []string, part []byte) {
 	write := func(name string, members ...string) { w.writeEvent(name, slices.Concat(position, members)...) }
 	if text := rawjson.Find(part, "text"); text != nil {

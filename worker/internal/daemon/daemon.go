@@ -217,8 +217,8 @@ func (w *worker) receiveLoop(out chan<- controlMessage, done <-chan struct{}) {
 	}
 }
 
-// controlLoop handles the supervisor's messages until the worker has drained, the supervisor has exited, or
-// the journal is poisoned.
+// controlLoop handles the supervisor's messages until the worker has drained, the supervisor has exited, or a disk
+// error has made the journal unwritable.
 func (w *worker) controlLoop() error {
 	messages, done := make(chan controlMessage), make(chan struct{})
 	defer close(done)
@@ -293,7 +293,8 @@ func (w *worker) lastSeq() uint64 {
 	return w.accountant.LastSeq()
 }
 
-// handleServe opens the journal, begins the epoch, starts the service and replies with Ready.
+// handleServe handles the supervisor's Serve message. It opens the journal, recovers from it, starts accepting
+// requests and replies with Ready.
 func (w *worker) handleServe(raw []byte) error {
 	if w.accountant != nil {
 		return errors.New("second serve message")

@@ -50,7 +50,8 @@ func TestWorkerServesDrainsAndRestarts(t *testing.T) {
 	}
 }
 
-// The worker sends a Status message when the state of a target changes, and at no other time.
+// The worker sends a Status message when the health of a route target (a provider's model) changes, and at no other
+// time.
 func TestWorkerSendsStatusOnlyWhenUpstreamHealthChanges(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 	sup.startServing()

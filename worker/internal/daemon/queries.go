@@ -20,7 +20,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// queryServer serves the query socket, which only the supervisor can reach.
+// queryServer answers the supervisor's HTTP queries for the tenant's request log, limits and receipts. It listens on
+// a socket that only the supervisor can reach.
 type queryServer struct {
 	accountant *accounting.Accountant
 	log        *zap.Logger

@@ -55,7 +55,7 @@ type service struct {
 	stopped           chan struct{}  // closed when sendReceipts has returned
 }
 
-// sockets holds the listeners and the broker connection that the worker inherits from the spawner.
+// sockets holds the listeners and the broker connection that the worker inherits from the process that started it.
 type sockets struct {
 	requests, queries net.Listener
 	broker            *control.BrokerConn
@@ -141,7 +141,7 @@ func (s *service) close(ctx context.Context) {
 		s.runningRequests.wait(shutdownReceiptTimeout)
 	}
 	s.queryHTTPServer.Close()
-	s.sliceBillingTasks.Wait() // their receipts must be included in the final batches
+	s.sliceBillingTasks.Wait() // the receipts for GPU slice usage must be in the final batches
 	close(s.stop)
 	<-s.stopped
 	s.adapters.Close()
@@ -160,10 +160,10 @@ func (s *service) chargeSliceUsage(usage control.SliceUsage) {
 	})
 }
 
-// sendReceipts sends a signed batch of receipts when one is due, and at least once per interval. It waits for
-// the supervisor's Ack before it sends the next batch. At shutdown, it sends all remaining batches without
-// waiting, because the next epoch resends any that are lost. It also tells the supervisor when receipts
-// need to be archived.
+// sendReceipts sends a signed batch of receipts when one is due, and at least once per interval. It waits for the
+// supervisor's Ack before it sends the next batch. At shutdown, it sends all remaining batches without waiting,
+// because the tenant's next worker process resends any that are lost. It also tells the supervisor when receipts need
+// to be archived.
 func (s *service) sendReceipts(interval time.Duration) {
 	defer close(s.stopped)
 	tick := time.NewTicker(interval)
@@ -184,8 +184,8 @@ func (s *service) sendReceipts(interval time.Duration) {
 	}
 }
 
-// sendBatch sends the next batch of receipts, if there is one, and reports whether it did. See
-// Accountant.NextBatch for pipelined.
+// sendBatch sends the next batch of receipts, if there is one, and reports whether it did. If pipelined is set, it
+// does so even if the previous batch has not been acknowledged.
 func (s *service) sendBatch(pipelined bool) bool {
 	raw, err := s.worker.accountant.NextBatch(s.worker.signingKey, pipelined)
 	if err != nil {

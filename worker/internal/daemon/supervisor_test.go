@@ -154,7 +154,8 @@ func (sup *fakeSupervisor) expectMessage(want control.Type) []byte {
 			for i := range b.Sums {
 				sup.sums.Add(&b.Sums[i].Totals)
 			}
-			// This fails if a draining worker has already exited. The next worker learns the position from Serve.
+			// This fails if a draining worker has already exited. The next worker learns from its Serve message which
+			// receipts are committed.
 			_ = sup.conn.Send(control.TypeAck, control.Ack{Seq: sup.ledger.Commit(raw)})
 		}
 		if k == want {
@@ -226,7 +227,8 @@ func (sup *fakeSupervisor) expectExit(code int) {
 	}
 }
 
-// postChat sends a chat completion request. text may contain directives for the echo adapter.
+// postChat sends a chat completion request. text may contain directives that control how the fake provider (the echo
+// adapter) responds.
 func (sup *fakeSupervisor) postChat(text string, stream bool) *http.Response {
 	sup.t.Helper()
 	raw, err := json.Marshal(map[string]any{

@@ -168,7 +168,7 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 
 	var p Pending
 	err := errNoRoom
-	for errors.Is(err, errNoRoom) { // at most twice, because the first pass raises j.longestRecordBytes
+	for errors.Is(err, errNoRoom) { // runs at most twice: the second wait allows for this record's length
 		if err := j.waitForSpaceLocked(kind); err != nil {
 			return Pending{}, err
 		}
@@ -225,7 +225,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 	space := diskSpaceFor(len(plain) - len(b.plaintext))
 	if kind.isLarge() {
 		j.longestRecordBytes = max(j.longestRecordBytes, space)
-		space *= 2 // if the record does not fit into the rest of a segment, that rest is lost
+		space *= 2 // a record that does not fit into a segment file wastes the rest of that file
 		if j.availableSpaceLocked() < j.requiredSpaceLocked(kind) {
 			return Pending{}, errNoRoom
 		}

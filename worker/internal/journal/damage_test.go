@@ -71,7 +71,7 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 	ends = append(ends, j.durableEnd.off)
 	for _, n := range []int{1, 3, 2} {
 		var last Pending
-		j.mu.Lock() // so that the writer takes them as one group
+		j.mu.Lock() // so that the records are written to disk together
 		for range n {
 			p, err := j.addLocked(nil, KindSettle, Synced, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq*7)...) })
 			if err != nil {
@@ -92,8 +92,8 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 	return cfg, readImage(t, cfg.Dir), segment.SegmentName(1), ends
 }
 
-// TestPartlyWrittenLastRecordsAreDiscardedOnOpen loses every possible subset of the last group's sectors. Earlier
-// records must survive, and the journal must accept new ones.
+// TestPartlyWrittenLastRecordsAreDiscardedOnOpen simulates power failures in which any subset of the last write's
+// sectors does not reach the disk. Earlier records must survive, and the journal must accept new ones.
 func TestPartlyWrittenLastRecordsAreDiscardedOnOpen(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	first, last := ends[len(ends)-2], ends[len(ends)-1]
@@ -142,7 +142,8 @@ func countRecords(t testing.TB, cfg Config) (n uint64, err error) {
 
 // TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite zeroes the file from each byte offset on. Within a
 // sector, a power failure cannot cause that, so Open must fail. At a sector boundary, it looks either like a
-// rollback, which only Config.AnchorSeq reveals, or like an interrupted last write, which is discarded.
+// rollback, which only a sequence number stored elsewhere (Config.AnchorSeq) reveals, or like an interrupted last
+// write, which is discarded.
 func TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	total, err := countRecords(t, cfg)
@@ -318,7 +319,7 @@ func TestRollbackIsDetectedWithExternallyStoredHash(t *testing.T) {
 		t.Errorf("another hash: %v", err)
 	}
 	early := cfg
-	early.AnchorSeq = 1 // the end of a group, but with a different hash
+	early.AnchorSeq = 1 // a write does end at this record, but the stored hash is not its hash
 	if _, err := Open(early); !errors.Is(err, ErrDamaged) {
 		t.Errorf("another record: %v", err)
 	}

@@ -265,7 +265,7 @@ func TestLowDiskSpaceRefusesNewRequestsButAcceptsReceiptsOfRunningOnes(t *testin
 			j.mu.Lock()
 			j.lastPreallocationAt = j.lastPreallocationAt.Add(-2 * preallocationRetryInterval)
 			j.mu.Unlock()
-			j.Health() // starts the preparation
+			j.Health() // retries the preallocation of a segment file
 			for ctx := testContext(t); j.Health() != nil; {
 				if ctx.Err() != nil {
 					t.Fatalf("does not recover: %v", j.Health())

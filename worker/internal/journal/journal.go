@@ -23,12 +23,12 @@ var (
 	// ErrPoisoned means that a write or sync failed. Previously acknowledged records are safe, but
 	// the journal accepts no more until the process restarts.
 	ErrPoisoned = errors.New("journal is poisoned by a disk error")
-	// ErrLowSpace means that there is no space for new records: the disk or the quota
-	// is full, or the next segment is not ready in time. Open intents can still be
-	// settled.
+	// ErrLowSpace means that there is no space for new records: the disk or the quota is full, or the next segment is
+	// not ready in time. The receipts of running upstream attempts can still be written, because space is reserved
+	// for them.
 	ErrLowSpace = errors.New("journal is low on disk space")
-	// ErrEpoch means that Append was called before Begin, or Begin with an epoch that
-	// is not newer than the journal's.
+	// ErrEpoch means that Append was called before Begin, or Begin with an epoch (the number that identifies a
+	// writing process) that is not newer than the journal's.
 	ErrEpoch = errors.New("invalid journal epoch")
 	// ErrTooLarge means that a record exceeds MaxRequestData, MaxData or MaxDetails.
 	ErrTooLarge = errors.New("journal record is too large")
@@ -70,7 +70,7 @@ const (
 	defaultSegmentSize  = 4 << 20
 	defaultQuota        = 1 << 30
 	defaultMinFree      = 256 << 20
-	firstSegmentSize    = 256 << 10 // small, so that a new tenant does not wait for megabytes of zeros
+	firstSegmentSize    = 256 << 10 // small, so that a new tenant does not wait while a large file is zeroed
 	segmentGrowthFactor = 4         // each new segment is this many times larger than the last, up to SegmentBytes
 	minSegmentSize      = 256 << 10 // large enough for the longest record
 )
@@ -107,7 +107,7 @@ type Journal struct {
 	// be acquired before mu.
 	filesMu sync.RWMutex
 
-	mu sync.Mutex // guards the following fields, up to writer
+	mu sync.Mutex // guards all following fields before the field writer
 
 	// Appending.
 	writerWake   sync.Cond // wakes the writer when currentBatch has records or closing is set
@@ -115,7 +115,7 @@ type Journal struct {
 	freeBuffers  [][]byte  // reusable buffers for batch.plaintext
 	lastSeq      uint64    // sequence number of the newest record, written or queued
 	epoch        bulkhead.Epoch
-	epochStarted bool  // this process has appended its epoch record
+	epochStarted bool  // this process has called Begin, so it may append records
 	fatalDiskErr error // non-nil after a failed write or sync
 	closing      bool
 
@@ -124,7 +124,8 @@ type Journal struct {
 	spaceWaiters int           // number of goroutines that wait for spaceChanged
 	openIntents  int           // number of upstream attempts whose receipt has yet to be appended
 	queuedBytes  int64         // upper bound of the space that the unwritten records need
-	// Disk space of the longest record so far that is neither an intent nor a receipt.
+	// Disk space, in bytes, of the longest record so far, not counting the small records that announce an upstream
+	// attempt or hold a receipt.
 	longestRecordBytes      int64
 	segmentFreeBytes        int64               // free space in the newest segment, before subtracting queuedBytes
 	spareSegments           []*spareSegmentFile // zeroed files that are ready to become segments
@@ -238,7 +239,7 @@ func (j *Journal) Health() error {
 	return j.lowSpaceErr
 }
 
-// errLocked returns an error if the journal is poisoned or closed.
+// errLocked returns an error if the journal is closed, or if a disk error has made it unwritable.
 func (j *Journal) errLocked() error {
 	if j.fatalDiskErr != nil {
 		return j.fatalDiskErr
@@ -277,9 +278,8 @@ func (j *Journal) Flush(ctx context.Context, level Durability) error {
 	return Pending{Seq: seq, batch: b, level: level}.Wait(ctx)
 }
 
-// Close writes and syncs all appended records, stops the journal's goroutines and
-// closes its files. Callers that still wait for Replicated get ErrClosed. Close returns
-// the error that poisoned the journal, if any.
+// Close writes and syncs all appended records, stops the journal's goroutines and closes its files. Callers that
+// still wait for Replicated get ErrClosed. Close returns the error that made the journal unwritable, if any.
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	if j.closing {

@@ -28,7 +28,8 @@ const (
 	// KindExtend raises the tokens and cost reserved for a running upstream attempt. It reserves no disk space for
 	// another receipt.
 	KindExtend Kind = 'X'
-	// KindSettle holds the receipt of an attempt that had an intent and whose outcome is known.
+	// KindSettle holds the receipt of an upstream attempt that a KindIntent record announced and whose outcome is
+	// known.
 	KindSettle Kind = 'S'
 	// KindUnknown holds the receipt of an attempt whose outcome is unknown.
 	KindUnknown Kind = 'U'
@@ -67,8 +68,8 @@ func (k Kind) IsReceipt() bool {
 	return k == KindSettle || k == KindRefuse || k == KindUnknown || k == KindSliceUsage
 }
 
-// isSmall reports whether records of kind k are intents or receipts, whose data is limited to
-// MaxRequestData.
+// isSmall reports whether records of kind k announce an upstream attempt or hold a receipt. The data of such records
+// is limited to MaxRequestData bytes.
 func (k Kind) isSmall() bool { return k == KindIntent || k == KindExtend || k.IsReceipt() }
 
 // isLarge reports whether records of kind k hold up to MaxData bytes of the caller's data.
@@ -88,7 +89,7 @@ func (k Kind) valid() bool { return k.isSmall() || k.isLarge() || k.isInternal()
 
 // Size limits of a record, in bytes.
 const (
-	MaxRequestData = 5472     // data of an intent or receipt; the longest valid receipt fits
+	MaxRequestData = 5472     // data of a record for an upstream attempt or a receipt; any valid receipt fits
 	MaxData        = 96 << 10 // data of any other kind of record
 	MaxDetails     = 2048     // details passed to Journal.AppendWithDetails
 )
@@ -122,8 +123,8 @@ const maxReceiptWriteBytes = segment.GroupHeaderSize + 2*recordHeaderSize + MaxD
 // receipt can always be written.
 const reservedBytesPerReceipt = int64(maxReceiptWriteBytes+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
-// reservedHousekeepingBytes is the disk space reserved for records that no request causes, in bytes: epochs,
-// retention, and a few unknown outcomes after a restart.
+// reservedHousekeepingBytes is the disk space reserved for records that no request causes, in bytes: the start of a
+// new worker process, the deletion of old segments, and a few receipts for requests that a crash interrupted.
 const reservedHousekeepingBytes = 4 * reservedBytesPerReceipt
 
 var errMalformedRecord = errors.New("malformed record")

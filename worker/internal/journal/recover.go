@@ -106,7 +106,7 @@ func (j *Journal) createFirstSegment() error {
 		return fmt.Errorf("%w: empty, but record %d is known to exist", ErrDamaged, j.cfg.AnchorSeq)
 	}
 	size := min(int64(firstSegmentSize), j.cfg.SegmentBytes)
-	j.lastSpareNumber++ // avoid the name of a spare that listSegments has opened
+	j.lastSpareNumber++ // skip the name of a preallocated file that an earlier process left
 	name := sparePrefix + strconv.Itoa(j.lastSpareNumber)
 	f, err := j.createSpareSegment(name, size)
 	if err != nil {
@@ -133,9 +133,9 @@ type recoveryState struct {
 	f              File
 	seg            segmentFile
 	scanner        *groupScanner
-	end            position       // end of the last valid group
+	end            position       // position after the last valid write
 	tornEndOffset  int64          // file offset at which the remains of a torn write end
-	unsyncedOffset int64          // file offset of the first group that may not be synced
+	unsyncedOffset int64          // file offset of the first write that may not be synced
 	epoch          bulkhead.Epoch // epoch of the last record
 	checkpointSeq  uint64         // sequence number of the newest checkpoint record
 	oldestSeq      uint64         // sequence number of the first record that retention keeps
@@ -158,7 +158,7 @@ func (j *Journal) readNewestSegment(first uint64) (*recoveryState, error) {
 	return state, nil
 }
 
-// readGroups reads all groups of the newest segment and fills in state.
+// readGroups reads all groups (the records of one disk write each) of the newest segment and fills in state.
 func (j *Journal) readGroups(state *recoveryState) error {
 	s, err := j.keys.newScanner(state.f, &state.seg.Header)
 	if err != nil {
@@ -169,7 +169,7 @@ func (j *Journal) readGroups(state *recoveryState) error {
 		last uint64
 		off  int64
 	}
-	var unsynced []groupPosition // groups that no later group's header declares as synced
+	var unsynced []groupPosition // writes that no later write's header declares as synced
 	at := s.Offset()
 	for s.next() {
 		g := s.Group()
@@ -215,9 +215,9 @@ func (state *recoveryState) captureChainHashAt(seq uint64, s *groupScanner) {
 	}
 }
 
-// checkSegments verifies the headers of all retained segments, and that each continues the previous
-// one. firsts holds the first record of every segment on disk. It returns those of the segments that
-// retention has dropped.
+// checkSegments verifies the headers of all retained segments, and that each continues the previous one. firsts holds
+// the first sequence number of every segment on disk. It returns the elements of firsts whose files are still on disk
+// although retention has already dropped them.
 func (j *Journal) checkSegments(firsts []uint64, state *recoveryState) (leftovers []uint64, err error) {
 	keep := slices.Index(firsts, state.oldestSeq)
 	if keep < 0 {
@@ -291,8 +291,8 @@ func (j *Journal) findChainHashAt(state *recoveryState, seq uint64) error {
 // rewriteChunkSize is the number of bytes that repair rewrites at once.
 const rewriteChunkSize = 128 << 10
 
-// repair zeroes a torn write after the last group, rewrites the groups that may not be synced, and
-// syncs the segment. It then positions the writer at the end.
+// repair zeroes the remains of an interrupted write at the end of the newest segment, writes the records that may not
+// be synced again, and syncs the file. It then positions the writer at the end.
 func (j *Journal) repair(state *recoveryState) error {
 	if state.tornEndOffset > state.end.off {
 		j.log.Warn("discarding a torn write at the end of the journal",

@@ -82,8 +82,8 @@ func (c *Cursor) Read(fn func(Record) error) error {
 // callbackError wraps the error of a callback, so that Read can recognize it and return it unchanged.
 type callbackError struct{ error }
 
-// advance calls fn for the groups up to record upTo. It starts with the segment that
-// contains c.nextSeq or, if a segment is open already, where the last call stopped.
+// advance calls fn for each group (the records of one disk write) up to the sequence number upTo. It starts with the
+// segment that contains c.nextSeq or, if a segment is open already, where the last call stopped.
 func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*groupScanner) error) error {
 	c.nextSeq = max(c.nextSeq, segments[0].First)
 	next := c.nextSeq
@@ -108,8 +108,8 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*groupScan
 	return nil
 }
 
-// readSegment calls fn for the groups of segments[0], up to its end or to record upTo. It fails with
-// ErrDamaged if segments[1] does not continue segments[0].
+// readSegment calls fn for each group (the records of one disk write) in segments[0], up to its end or to record
+// upTo. It fails with ErrDamaged if segments[1] does not continue segments[0].
 func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*groupScanner) error) error {
 	if err := c.openSegment(segments[0].First); err != nil {
 		return err

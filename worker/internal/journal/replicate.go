@@ -5,8 +5,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// shipToReplicas passes data, which was just written at the file offset off, to the replicator. The first group
-// of a segment is sent in one chunk with the segment's header.
+// shipToReplicas passes data, which was just written at the file offset off, to the replicator. The first records of
+// a segment are sent in one chunk with the segment's header.
 func (j *Journal) shipToReplicas(off int64, data []byte) {
 	if j.cfg.Replicator == nil {
 		return

@@ -255,7 +255,8 @@ func TestCloseAndDiskErrorUnblockCallersWaitingForReplication(t *testing.T) {
 	}
 }
 
-// Records of different epochs must be written in separate groups, even if they are in the same batch.
+// Records of different epochs (periods of one writing process) must go into separate disk writes, even if they were
+// queued together, because the header of a write names one epoch.
 func TestRecordsOfDifferentEpochsAreWrittenSeparately(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)

@@ -17,11 +17,12 @@ import (
 // sealOverhead is the size of the AES-GCM authentication tag.
 const sealOverhead = 16
 
-// maxGroupPlaintext is the maximum size of a group's records in bytes. It limits the memory that
-// recovery needs.
+// maxGroupPlaintext is the maximum size of the unencrypted records of one disk write (a group) in bytes. It limits
+// the memory that recovery needs.
 const maxGroupPlaintext = segment.MaxGroup - segment.GroupHeaderSize - sealOverhead
 
-// diskSpaceFor returns the disk space, in bytes, of a group with n bytes of records.
+// diskSpaceFor returns the disk space, in bytes, that one write of n bytes of records takes, including encryption and
+// sector padding.
 func diskSpaceFor(n int) int64 { return int64(segment.SectorsFor(n+sealOverhead)) * segment.SectorSize }
 
 // keyring holds a tenant's data key and derives the keys of its segments.
@@ -63,7 +64,8 @@ func (k *keyring) verifyHeader(sector []byte) (segment.Header, error) {
 	return h, nil
 }
 
-// sealer encrypts and decrypts the groups of one segment. It is not safe for concurrent use.
+// sealer encrypts and decrypts the groups (the records of one disk write each) of one segment file. It is not safe
+// for concurrent use.
 //
 // A group is one AES-256-GCM message. The nonce is the journal's incarnation (8 bytes) followed by the
 // distance of the group's first record from the segment's first record (4 bytes). Recovery can cause a
@@ -105,8 +107,8 @@ func (s *sealer) prepare(g *segment.Group, length int, before *[32]byte) []byte 
 	return s.aad[16 : 16+segment.GroupHeaderSize]
 }
 
-// seal encrypts plain as the group g, appends its sectors to dst, and advances chain past g. It uses
-// scratch as a work buffer and returns it, possibly grown, as used.
+// seal encrypts plain as the group g (the records of one disk write), appends its sectors to dst, and updates the
+// hash chain value chain to include g. It uses scratch as a work buffer and returns it, possibly grown, as used.
 func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain *[32]byte) (out, used []byte) {
 	head := s.prepare(&g, len(plain)+sealOverhead, chain)
 	scratch = append(scratch[:0], head...)

@@ -19,8 +19,9 @@ const diskSpaceWaitTimeout = 5 * time.Second
 // space is low.
 const preallocationRetryInterval = time.Second
 
-// maxUnusedSegmentTailBytes is the most space, in bytes, that stays unused at the end of a segment because the
-// next intent or receipt did not fit. Large records can waste more, so addLocked counts their size twice.
+// maxUnusedSegmentTailBytes is the most space, in bytes, that stays unused at the end of a segment because the next
+// small record (an upstream attempt or a receipt) did not fit. Large records can waste more, so addLocked counts
+// their size twice.
 const maxUnusedSegmentTailBytes = reservedBytesPerReceipt
 
 // availableSpaceLocked returns the disk space that new records can use in the worst case, in
@@ -42,7 +43,8 @@ func (j *Journal) requiredSpaceLocked(kind Kind) int64 {
 	case kind == KindSettle || kind == KindUnknown:
 		return reservedBytesPerReceipt
 	case kind.isSmall():
-		return reserved + 2*reservedBytesPerReceipt + reservedHousekeepingBytes // the record and its settlement
+		// This record and the attempt's future receipt.
+		return reserved + 2*reservedBytesPerReceipt + reservedHousekeepingBytes
 	case kind.isLarge():
 		return reserved + reservedHousekeepingBytes + 2*j.longestRecordBytes
 	}
@@ -202,8 +204,9 @@ func (j *Journal) lowSpaceError(err error) error {
 	return fmt.Errorf("%w: prepare segment in %s: %w", ErrLowSpace, filepath.Base(j.cfg.Dir), err)
 }
 
-// nextSpareSizeLocked returns the size of the next spare: segmentGrowthFactor times the previous size, limited
-// by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota is used up.
+// nextSpareSizeLocked returns the size in bytes of the next segment file to preallocate: segmentGrowthFactor times
+// the previous size, limited by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota
+// is used up.
 func (j *Journal) nextSpareSizeLocked() (int64, error) {
 	last := j.segments[len(j.segments)-1].Size
 	if n := len(j.spareSegments); n > 0 {

@@ -19,9 +19,9 @@ type writer struct {
 	f             File
 	header        segment.Header
 	sealer        *sealer
-	end           position // end of the written groups
+	end           position // position after the last written record
 	segmentBytes  int64    // size of the segment in bytes
-	syncedSeq     uint64   // sequence number of the newest synced record, written as the next Group.Floor
+	syncedSeq     uint64   // sequence number of the newest synced record; stored in the next write's header
 	dirty         bool     // something was written since the last sync
 	rate          rateMeter
 	epoch         bulkhead.Epoch // epoch of the newest written record
@@ -31,9 +31,9 @@ type writer struct {
 	scratch       []byte
 }
 
-// writeLoop is the writer goroutine. It takes all queued records, writes them in as few groups as
-// possible, syncs once if a caller needs that, and wakes the callers. It returns when the journal is
-// closed or poisoned.
+// writeLoop is the writer goroutine. It takes all queued records, writes them with as few disk writes as possible,
+// syncs once if a caller needs that, and wakes the callers. It returns when the journal is closed or a disk error has
+// made it unwritable.
 func (j *Journal) writeLoop() {
 	for {
 		b := j.nextBatch()
@@ -53,7 +53,8 @@ func (j *Journal) writeLoop() {
 // A sync costs more than the records in it. Under high load, the writer therefore waits for
 // groupCommitDelay before each batch, to collect more records.
 const (
-	// Minimum number of running requests for the delay; with fewer, it would mostly add latency.
+	// The writer delays a batch to collect more records only if at least this many requests are running. With fewer,
+	// the delay would mostly add latency.
 	groupCommitMinRunningRequests = 8
 	groupCommitMinRate            = 2000 // records per second above which the load counts as high
 	groupCommitDelay              = 2 * time.Millisecond
@@ -149,8 +150,8 @@ func (j *Journal) finishWrite(b *batch) {
 	j.startPreallocationLocked()
 }
 
-// writeGroup writes one group with as many records of b as fit, beginning with index
-// from. It returns how many it wrote.
+// writeGroup makes one disk write (a group) with as many records of b as fit, beginning with the index from. It
+// returns how many records it wrote.
 func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 	w := &j.writer
 	n = b.countFitting(from, w.segmentBytes-w.end.off)
@@ -167,8 +168,8 @@ func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 	return n, nil
 }
 
-// countFitting returns how many records of b, starting at index from, fit into one group that takes at
-// most room bytes on disk. A record is never separated from its details.
+// countFitting returns how many records of b, starting at index from, fit into one disk write (a group) that takes at
+// most room bytes on disk. A record is never separated from the diagnostic details that were appended with it.
 func (b *batch) countFitting(from int, room int64) int {
 	end := len(b.recordEnds)
 	for _, update := range b.headerUpdates {
@@ -215,9 +216,9 @@ func (w *writer) encodeGroup(dst []byte, b *batch, from, n int, incarnation uint
 	w.end.seq = g.Last
 }
 
-// startSegment starts the next segment with a group of b's records, starting at index from, and returns
-// the number of records written. The old segment is synced first, and the new one is synced before it
-// is renamed. So only the newest segment can have a torn group, and never as its first.
+// startSegment switches to a new segment file and writes records of b to it, starting at the index from. It returns
+// the number of records written. The old segment is synced first, and the new one is synced before it is renamed. A
+// power failure can therefore interrupt only a write to the newest segment, and never its first write.
 func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 	if err := j.syncFile(); err != nil {
 		return 0, err
@@ -293,7 +294,7 @@ func (j *Journal) takeSpareSegment() (*spareSegmentFile, error) {
 	return s, nil
 }
 
-// syncFile makes all written groups durable.
+// syncFile makes all written records durable.
 func (j *Journal) syncFile() error {
 	w := &j.writer
 	if !w.dirty {

@@ -80,10 +80,10 @@ func (v *View) RedactForLog(key *control.Key, text []byte) string {
 	return string(v.Masker(key).RedactJSON(v.textMasker.RedactJSON(text)))
 }
 
-// RedactForCheck returns a text of a request for the external check of policy p. It redacts the
-// values of all detectors and of the policies' patterns and words, whatever their action. If p
-// belongs to the platform, it ignores the tenant's policies, so that a tenant cannot hide text from
-// the check. field is the name of the JSON member that holds the text.
+// RedactForCheck returns text from a request in the form in which it may be sent to the external content check
+// (guardrail service) of the policy p. It redacts every value that a built-in detector or a policy's patterns and
+// words find, whatever the configured action. If p belongs to the platform, it ignores the tenant's policies, so that
+// a tenant cannot hide text from the check. field is the name of the JSON member that holds the text.
 func (v *View) RedactForCheck(key *control.Key, p *control.Policy, text, field string) string {
 	rules := v.rulesFor(key)
 	masker := rules.masker
@@ -97,8 +97,8 @@ func (v *View) RedactForCheck(key *control.Key, p *control.Policy, text, field s
 // ContentMasked or ContentFull.
 func (v *View) LogContent(key *control.Key) string { return v.rulesFor(key).settings.Content }
 
-// TracesContent reports whether traces include the logged texts of key. Unmasked texts are never
-// included.
+// TracesContent reports whether traces include the logged prompts and responses of requests with the API key.
+// Unmasked texts are never included.
 func (v *View) TracesContent(key *control.Key) bool {
 	return v.LogContent(key) == manifest.ContentMasked && v.Config.Projects[key.Project].Environments[key.Env].TraceContent
 }

@@ -66,7 +66,8 @@ func (v *View) ValidKey(id bulkhead.KeyID, now time.Time) (*control.Key, error) 
 	return key, nil
 }
 
-// serviceName returns the service tag of key, which defaults to that of its service account.
+// serviceName returns the name of the application that uses the API key. It defaults to the name set on the key's
+// service account.
 func (v *View) serviceName(key *control.Key) string {
 	if account := v.accounts[accountID{key.Project, key.Account}]; account != nil && key.Service == "" {
 		return account.Spec.ServiceName(account.Name)

@@ -10,7 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Route is a route as it applies to one request.
+// Route is a configured route, which maps a model name to providers, together with the wildcard match and time limits
+// of one request.
 type Route struct {
 	manifest.Route
 	Name string
@@ -77,7 +78,7 @@ func (r *Route) Permission(kind string) (permission string, hosted bool) {
 	switch {
 	case kind == manifest.UnknownFields:
 		permission = manifest.Allow
-	case matches(manifest.UnknownFields): // an unknown field that may ask for more than a response
+	case matches(manifest.UnknownFields): // an unrecognized request field, which might enable extra provider features
 		permission = manifest.Strip
 	case slices.ContainsFunc(optionalHostedTools, matches):
 		permission, hosted = manifest.Strip, true

@@ -139,7 +139,8 @@ func (v *View) CheckSender(key *control.Key, feature, user string) error {
 	}
 
 	for _, tag := range rules.settings.RequiredTags {
-		value, hint := "", "set it on the API key." // a tag that this build does not know is always missing
+		// A required tag with an unrecognized name always counts as missing.
+		value, hint := "", "set it on the API key."
 		switch tag {
 		case manifest.TagOwner:
 			value = key.Owner
@@ -159,8 +160,8 @@ func (v *View) CheckSender(key *control.Key, feature, user string) error {
 	return nil
 }
 
-// LogsUsageOnly reports whether an environment logs only usage. Its receipts then have no tags and
-// no client address, and its responses are not stored for idempotent replay.
+// LogsUsageOnly reports whether an environment is configured to log only the usage of requests. Its receipts then
+// have no tags and no client address, and its responses are not stored for idempotent replay.
 func (v *View) LogsUsageOnly(project, env string) bool {
 	return v.rulesFor(&control.Key{Project: project, Env: env}).settings.Log == manifest.LogUsage
 }

@@ -95,8 +95,8 @@ func (v *View) indexRules(id envID) {
 	}
 }
 
-// HasExclusiveProvider reports whether the environment of key is the only one that can reach p, so
-// that no other environment or tenant stores objects there.
+// HasExclusiveProvider reports whether the environment of key is the only one that can reach the provider p. If so,
+// all objects stored at the provider, such as files and conversations, belong to that environment.
 func (v *View) HasExclusiveProvider(key *control.Key, p *control.Provider) bool {
 	if p.Tenant == "" { // a provider of the platform
 		return false

@@ -44,7 +44,7 @@ const (
 	gcmTagLen           = 16 // size of the AES-GCM authentication tag
 
 	maxBlockReceipts = 64
-	maxBlockBytes    = 48 << 10 // a block stays below maxValueSize even if it is incompressible
+	maxBlockBytes    = 48 << 10 // keeps a block of receipts below maxValueSize even if it is incompressible
 
 	stateVersion = 1
 	stateLen     = 1 + 16 + 4*8
@@ -127,7 +127,7 @@ type block struct {
 	blockKey
 	plaintext       []byte
 	words           map[string]bool // distinct words of the block's logged texts
-	wordsIncomplete bool            // some texts were unavailable, so words is incomplete
+	wordsIncomplete bool            // some prompts or responses were unavailable, so words lacks their words
 }
 
 // add appends the receipt raw of journal record seq, and its details.

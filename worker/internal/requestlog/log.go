@@ -47,7 +47,7 @@ type Config struct {
 
 const (
 	defaultMinFree    = 256 << 20
-	defaultIndexDelay = time.Second // yields larger blocks and fewer transactions; queries do not wait for it
+	defaultIndexDelay = time.Second // collects more receipts per transaction; queries do not wait for it
 )
 
 // Log is an open request log. It is safe for concurrent use.
@@ -103,8 +103,8 @@ func (l *Log) openOrRecreate() (*store, error) {
 	return s, nil
 }
 
-// openExisting opens the existing database if its files match the manifest and it is not ahead of the
-// journal.
+// openExisting opens the existing database if its files match the checksums saved by Close, and it has not indexed
+// records that the journal lacks.
 func (l *Log) openExisting() (*store, error) {
 	if err := verifyAndDeleteManifest(l.cfg.Dir, l.cfg.DataKey); err != nil {
 		return nil, err

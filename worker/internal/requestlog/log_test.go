@@ -191,7 +191,7 @@ func TestUncleanShutdownCausesRebuild(t *testing.T) {
 	appendReceipts(t, j, 50)
 	l := mustOpen(t, cfg)
 	querySeqs(t, l, Filter{})
-	if err := l.store.close(); err != nil { // as after a crash, no manifest is written
+	if err := l.store.close(); err != nil { // as after a crash, the file of checksums is not written
 		t.Fatal(err)
 	}
 	l.store = nil
@@ -425,7 +425,7 @@ func TestBadgerLevel0TablesAreCompactedDuringLongWrite(t *testing.T) {
 	}
 }
 
-// Every clean Close adds a table to level 0.
+// Every clean Close adds a table to level 0 of Badger's LSM tree, so many restarts must not let these tables pile up.
 func TestBadgerLevel0TablesAreCompactedAcrossRestarts(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)

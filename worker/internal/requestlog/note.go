@@ -11,8 +11,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// Note is a journal record that adds a text or a score to a request. Its data is the request ID
-// (36 bytes) followed by Data.
+// Note is a journal record that adds a logged prompt, a logged response or a client's feedback score to a request.
+// Its data is the request ID (36 bytes) followed by Data.
 //
 // A journal.KindPrompt note precedes the journal.KindResponse note, and both precede the request's
 // final receipt. A journal.KindScore note follows the final receipt. It holds encoded
@@ -65,7 +65,8 @@ func (b *batch) addNote(seq uint64, n Note) error {
 	return nil
 }
 
-// latestScore returns the data and journal record of a request's latest score. data is nil if there is none.
+// latestScore returns the data and the journal sequence number of the latest feedback score that a client gave a
+// request. data is nil if there is none.
 func (s *store) latestScore(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq uint64, err error) {
 	key := append([]byte{scorePrefix}, id...)
 	item, err := txn.Get(key)
@@ -84,7 +85,7 @@ func (s *store) latestScore(txn *badger.Txn, id bulkhead.RequestID) (data []byte
 	return nil, 0, fmt.Errorf("%w: score of %s", errDamaged, id)
 }
 
-// staleScores returns up to limit keys of scores that are damaged or whose journal record precedes
+// staleScores returns up to limit database keys of feedback scores that are damaged or whose journal record precedes
 // oldest. It stops at the first score that is neither.
 func (s *store) staleScores(txn *badger.Txn, oldest uint64, limit int) (keys [][]byte) {
 	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{scorePrefix}})

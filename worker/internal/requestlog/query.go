@@ -34,8 +34,8 @@ type Filter struct {
 	Before       uint64    // only receipts whose Seq is below this, for paging
 	Limit        int       // maximum number of results
 
-	// Grep is a phrase to search for in the logged texts. Query uses it only to skip blocks that lack
-	// one of its words. Refine must do the exact match.
+	// Grep is a phrase to search for in the logged texts. Query uses it only to skip blocks of receipts whose texts
+	// lack one of its words. Refine must do the exact match.
 	Grep string
 	// Content asks for the logged texts of each record. Query ignores it; Refine must add them.
 	Content bool
@@ -44,8 +44,8 @@ type Filter struct {
 	Refine func(r *receipt.Receipt, line []byte) ([]byte, error)
 }
 
-// maxRequestDuration is how far beyond Filter.From a query keeps searching. Receipts are ordered by
-// settlement, whereas From refers to the start of a request.
+// maxRequestDuration is how far back before Filter.From a query keeps searching. Receipts are ordered by the time at
+// which their requests ended, whereas From refers to the start of a request.
 const maxRequestDuration = 24 * time.Hour
 
 // errStopScan ends a scan early without an error.
@@ -104,7 +104,7 @@ type query struct {
 	onResult   func(raw []byte) error
 	beforeSeq  uint64 // records from this sequence number on have already been visited
 	numResults int    // number of results so far
-	hasScores  bool   // the database contains at least one score
+	hasScores  bool   // the database contains at least one feedback score
 }
 
 func (l *Log) runQuery(ctx context.Context, q *query) error {
@@ -240,7 +240,7 @@ func (s *store) visitRecord(txn *badger.Txn, q *query, raw []byte) error {
 	return nil
 }
 
-// isPastEnd reports whether r was settled so early that no older receipt can match.
+// isPastEnd reports whether r was written so early that no older receipt can match.
 func (q *query) isPastEnd(r *receipt.Receipt) bool {
 	if !q.SettledAfter.IsZero() && r.SettledAt < q.SettledAfter.UnixMilli() {
 		return true

@@ -26,7 +26,7 @@ const (
 	maxValueSize  = 64 << 10 // larger values would go to the value log
 
 	maxLevel0Tables   = 4  // number of level 0 tables at which compactLevel0 compacts them
-	stallLevel0Tables = 64 // never reached, because compactLevel0 checks after every half memtable
+	stallLevel0Tables = 64 // level 0 tables at which Badger blocks writes; compactLevel0 acts long before
 )
 
 // store is an open Badger database with the layout described in layout.go.
@@ -37,9 +37,11 @@ type store struct {
 	state                     indexState                 // owned by the single writer; see publish
 	publishedState            atomic.Pointer[indexState] // copy of state for readers
 	bytesSinceCompactionCheck int64                      // bytes written since compactLevel0 last checked level 0
-	prunedBeforeSeq           uint64                     // blocks of records before this one have been pruned
+	// Entries with journal sequence numbers below this have been deleted.
+	prunedBeforeSeq uint64
 
-	pendingTexts map[bulkhead.RequestID][]byte // logged texts whose receipt has not arrived; owned by the writer
+	// Logged prompts and responses whose receipt has not been indexed yet; only the writer uses the map.
+	pendingTexts map[bulkhead.RequestID][]byte
 }
 
 // openStore opens or creates the database. It converts a panic in badger.Open to an error. A panic in

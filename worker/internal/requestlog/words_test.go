@@ -61,7 +61,8 @@ func TestSearchForRareWordReadsFewIndexBlocks(t *testing.T) {
 	}
 }
 
-// Pruning must subtract the texts of dropped records from the content size, and delete their keys.
+// When the journal has deleted old records, pruning the request log must subtract their prompts and responses from
+// the total size of logged content, and delete their database keys.
 func TestLoggedTextsAndScoresArePrunedWithTheirRequests(t *testing.T) {
 	j, r := testJournal(t), testReceipt(4)
 	_, err1 := (Note{journal.KindPrompt, r.Request, []byte("falcon")}).AppendTo(j, journal.Written)

@@ -35,7 +35,8 @@ func (b *batch) addReceipt(seq uint64, raw, details []byte) error {
 	b.block.add(seq, id, raw, details)
 	if bytes.Contains(details, []byte(`"content":`)) {
 		request := bulkhead.RequestID("req_" + hex.EncodeToString(id[:]))
-		texts, hasTexts := b.store.pendingTexts[request] // missing if the store was closed between texts and receipt
+		// Missing if the database was closed between indexing the request's prompt and its receipt.
+		texts, hasTexts := b.store.pendingTexts[request]
 		delete(b.store.pendingTexts, request)
 		b.block.indexWords(texts)
 		b.block.wordsIncomplete = b.block.wordsIncomplete || !hasTexts
@@ -77,7 +78,7 @@ func (b *batch) flushBlock() error {
 	b.state.contentSize += uint64(b.block.contentSize)
 	index, words := append([]byte{wordFilterPrefix}, key[1:]...), newBloomFilter(b.block.words)
 	if b.block.wordsIncomplete {
-		words = bloomFilter{0xff} // all bits set, so it matches every word
+		words = bloomFilter{0xff} // a Bloom filter with all bits set matches every word
 	}
 	if err := b.set(index, b.store.aead.Seal(nil, nonce(index, b.block.lastSeq), words, index)); err != nil {
 		return err
@@ -136,7 +137,8 @@ func (s *store) compactLevel0() error {
 	return nil
 }
 
-// pruneOneBatch deletes as many old scores and blocks as fit into one transaction, and reports whether more remain.
+// pruneOneBatch deletes as many old feedback scores and blocks of receipts as fit into one transaction, and reports
+// whether more remain.
 func (s *store) pruneOneBatch(oldest uint64) (more bool, err error) {
 	const maxKeys = 500
 	txn := s.db.NewTransaction(true)

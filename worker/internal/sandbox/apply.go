@@ -18,18 +18,19 @@ const (
 	// Worker may use the tenant's data directory and its inherited sockets. It cannot create sockets or
 	// execute programs.
 	Worker Profile = iota
-	// Plugin may listen on a Unix socket in its directory, and execute a sealed file that it already has
-	// open. It cannot connect to anything or write data to files.
+	// Plugin may listen on a Unix socket in its directory, and execute a sealed memfd that it already has open. It
+	// cannot connect to anything or write data to files.
 	Plugin
 	// Server is for a model server and its init process. It may run any program, with threads, child
 	// processes and sockets, inside the namespaces that [RunInit] prepares.
 	Server
 )
 
-// ErrMissingLayer is wrapped by the error that Apply returns if a required layer is off.
+// ErrMissingLayer is wrapped by the error that Apply returns if a required isolation mechanism (a layer), such as
+// seccomp, could not be enabled.
 var ErrMissingLayer = errors.New("required sandbox layer is missing")
 
-// Directories that the spawner creates in the working directory of a process with namespaces.
+// Directories that the parent process (the spawner) creates in the working directory of a process with namespaces.
 const (
 	rootDir     = "root" // the new root, which contains only a mount point
 	workerMount = "data" // a worker's data directory, and its mount point in rootDir
@@ -59,9 +60,9 @@ func mountName(profile Profile) string {
 	return workerMount
 }
 
-// Apply confines the calling process, irreversibly, and returns the state of each layer. It must be called
-// once, before the process handles tenant data. If it fails, it returns the layers that it has tried so far,
-// and the process must exit.
+// Apply confines the calling process, irreversibly, and returns the state of each isolation mechanism (layer). It
+// must be called once, before the process handles tenant data. If it fails, it returns the layers that it has tried
+// so far, and the process must exit.
 //
 // With namespaces, the working directory must be the one that package spawn has prepared. Apply changes it
 // to the new root.

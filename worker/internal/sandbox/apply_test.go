@@ -49,8 +49,8 @@ func TestMissingRequiredIsolationMechanismIsAnError(t *testing.T) {
 	}
 }
 
-// The test runs an unprivileged process with one layer at a time, so that one layer cannot hide a defect in
-// another.
+// The test enables one isolation mechanism, such as seccomp or Landlock, at a time in an unprivileged process, so
+// that one mechanism cannot hide a defect in another.
 func TestEachLayerBlocksEscapesOnItsOwn(t *testing.T) {
 	program := buildEscapeProgram(t)
 	tcp, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -179,7 +179,7 @@ func runEscapeAttempt(t *testing.T, program string, box control.Sandbox, attempt
 	return layers, exitErr.Error()
 }
 
-// A model server is not started if any of its required layers is off.
+// A model server is not started if any of its required isolation mechanisms is inactive.
 func TestModelServerNeedsEachSandboxLayer(t *testing.T) {
 	for _, missing := range []string{"userns", "pid", "capabilities", "no_new_privs", "seccomp", "rlimits"} {
 		layers := []control.Layer{layerOff(missing, "not supported")}

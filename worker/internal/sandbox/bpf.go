@@ -28,8 +28,8 @@ type conditionalCall struct {
 	alternatives [][]argCondition
 }
 
-// filterRules describes a seccomp filter. A system call that is in none of the lists fails with EPERM, or
-// with ENOSYS if its number is above highest.
+// filterRules describes a seccomp filter. A system call that is in none of the lists fails with EPERM, or with ENOSYS
+// if its number is above highestKnownCall.
 type filterRules struct {
 	arch             uint32            // AUDIT_ARCH value; a call from another architecture kills the process
 	killX32          bool              // kill the process on x32 calls, which have the same AUDIT_ARCH value as amd64

@@ -18,9 +18,9 @@ import (
 // dialTimeout limits a connection attempt to a model server that is listening but no longer accepts.
 const dialTimeout = 5 * time.Second
 
-// requiredServerLayers lists the layers without which a model server is not started, since it is untrusted
-// code. The first two imply all other namespaces. "net" is not listed because it also requires that there is
-// no interface but loopback, and some kernels add tunnel interfaces, which are down and cannot be enabled.
+// requiredServerLayers lists the isolation mechanisms without which a model server is not started, since it is
+// untrusted code. The first two imply all other namespaces. "net" is not listed because it also requires that there
+// is no interface but loopback, and some kernels add tunnel interfaces, which are down and cannot be enabled.
 var requiredServerLayers = []string{"userns", "pid", "capabilities", "no_new_privs", "seccomp", "rlimits"}
 
 // RunInit implements control.InitCommand, which runs as PID 1 in the namespaces of a model server. It builds

@@ -40,7 +40,7 @@ func inheritedLayers(namespaces bool) []control.Layer {
 	return append(layers, cgroupLayer())
 }
 
-// firstTenantUID is the lowest UID that the spawner assigns to tenants by default.
+// firstTenantUID is the lowest UID that the parent process (the spawner) assigns to tenants' workers by default.
 const firstTenantUID = 700000
 
 // hostUID returns the process's UID as the host sees it. mapped reports whether a user namespace maps it, and

@@ -90,7 +90,7 @@ func checkMmap(f *os.File) error {
 	return errors.Join(unix.Msync(m, unix.MS_ASYNC), unix.Munmap(m))
 }
 
-// forbiddenOperation is an operation that must fail if any of the layers in blockedBy is on.
+// forbiddenOperation is an operation that must fail if any of the isolation mechanisms in blockedBy is active.
 type forbiddenOperation struct {
 	description string
 	blockedBy   []string

@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-// The rule holds for every notation and in every place where an endpoint takes media. URLs elsewhere
-// in a prompt are just text.
+// A media URL must be an HTTP or HTTPS URL with a public host. That holds for every notation of the address and in
+// every place where an endpoint takes media. URLs elsewhere in a prompt are just text.
 func TestMediaURLsMustBePublicHTTP(t *testing.T) {
 	places := map[bulkhead.Endpoint][]string{
 		bulkhead.ChatCompletions: {

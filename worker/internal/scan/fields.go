@@ -70,7 +70,7 @@ func (s *scanner) readFieldValue(kind fieldKind, key []byte) *bulkhead.Error {
 	return s.readValue()
 }
 
-// readContentField is the part of readFieldValue for fields that can add content to the prompt.
+// readContentField reads the value of a top-level request field that can add content to the prompt.
 func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
 	switch kind {
 	case fieldPrompt:
@@ -85,13 +85,14 @@ func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
 		}
 		return s.readValueIn(inTools)
 	case fieldStoredObject:
-		// Package call verifies the ownership of previous_response_id in the Responses API.
+		// Package call checks that a previous_response_id of the Responses API belongs to the client, so it need not
+		// be reported here.
 		isVerified := string(key) == PreviousResponseID && s.endpoint.CoveredBy([]string{string(bulkhead.Responses)})
 		if !s.atEmptyValue() && !isVerified {
 			s.noteStoredObject(key)
 		}
 	case fieldOptions:
-		if s.at('"') { // a string in place of the object is its ID
+		if s.at('"') { // a string here is the ID of an object stored at the provider
 			s.noteStoredObject(key)
 		}
 		return s.readValueIn(inOptions)
@@ -177,8 +178,8 @@ func (s *scanner) readStreamOption(key []byte, plain bool) *bulkhead.Error {
 // maxOutputFields lists the keys of the kind fieldMaxOutput.
 var maxOutputFields = [...]string{"max_tokens", "max_completion_tokens", "max_output_tokens", "max_new_tokens", "n_predict", "num_predict"}
 
-// readMaxOutput reads a limit on output tokens. Servers differ in which of the spellings they obey,
-// so only a top-level field that the endpoint's API defines is a reliable limit.
+// readMaxOutput reads a limit on output tokens. Servers differ in which of the alternative field names (see
+// maxOutputFields) they obey, so only a top-level field that the endpoint's API defines is a reliable limit.
 func (s *scanner) readMaxOutput(key []byte) *bulkhead.Error {
 	param := ""
 	for _, name := range maxOutputFields {
@@ -271,8 +272,8 @@ func (s *scanner) rejectBackgroundMode() *bulkhead.Error {
 	return err
 }
 
-// readPrompt reads the field "prompt" and counts its prompts, each of which gets its own choices.
-// An array of numbers is a single prompt of token IDs.
+// readPrompt reads the field "prompt" and counts its prompts, each of which gets its own completions. An array of
+// numbers is a single prompt of token IDs.
 func (s *scanner) readPrompt() *bulkhead.Error {
 	s.region = inPrompt
 	defer func() { s.region = inUninspected }()
@@ -290,7 +291,7 @@ func (s *scanner) readPrompt() *bulkhead.Error {
 	return nil
 }
 
-// rejectValue returns the error for a value of the wrong type, or a syntax error if it has one.
+// rejectValue returns the error for a value of the wrong type, or a syntax error if the value is not even valid JSON.
 func (s *scanner) rejectValue(param, must string) *bulkhead.Error {
 	if err := s.readValue(); err != nil {
 		return err

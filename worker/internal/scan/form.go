@@ -54,7 +54,7 @@ func (f *formScanner) readPart(part provider.FormPart, value []byte) *bulkhead.E
 		}
 		f.summary.N = max(f.summary.N, n)
 	case part.IsFile:
-		if f.unit == bulkhead.ClassImages { // audio is counted in units instead
+		if f.unit == bulkhead.ClassImages { // uploaded audio is charged by duration instead
 			f.summary.MediaTokens += imageTokens
 		}
 	case isURLPart(part.Name, value): // the size of the file would be unknown
@@ -76,7 +76,8 @@ func isURLPart(name string, value []byte) bool {
 // documentsPerSearchUnit is the number of documents that Cohere ranks for one search unit.
 const documentsPerSearchUnit = 100
 
-// countUnits sets d.Units for an endpoint that is charged in the given unit.
+// countUnits estimates how many billing units, such as images or searches, the request uses, and stores the number in
+// d.Units. unit is the unit in which the endpoint is charged.
 func (d *Summary) countUnits(unit bulkhead.Class, body []byte) {
 	switch unit {
 	case bulkhead.ClassImages:

@@ -92,7 +92,8 @@ func checkLimits(t *testing.T, d scan.Summary, l lenientRequest, bodySize int) {
 			maxOutput = max(maxOutput, *v)
 		}
 	}
-	if maxOutput != d.StandardMaxOutput || maxOutput > d.MaxOutput { // other spellings may be higher
+	// A nonstandard field such as n_predict may set a higher limit.
+	if maxOutput != d.StandardMaxOutput || maxOutput > d.MaxOutput {
 		t.Errorf("max output: got %d, encoding/json %d", d.StandardMaxOutput, maxOutput)
 	}
 	if d.PromptBytes < 0 || d.PromptBytes > int64(bodySize)+1024 || d.MediaTokens < 0 || d.MinOutput < 0 {

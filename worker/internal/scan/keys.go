@@ -23,7 +23,7 @@ type keySet struct {
 
 // indexSlot is an entry of keySet.index.
 type indexSlot struct {
-	objectNumber uint32 // number of the object; 0 marks an empty slot
+	objectNumber uint32 // identifies the JSON object that has the key (openObject.number); 0 if unused
 	hash         uint32
 	stackIndex   uint32 // position of the key in keySet.keyStack
 }
@@ -31,7 +31,7 @@ type indexSlot struct {
 // openObject identifies an object whose keys are being read.
 type openObject struct {
 	firstKeyIndex int    // position of its first key in keySet.keyStack
-	number        uint32 // its number, starting at 1
+	number        uint32 // position among all JSON objects of the body, in order of opening, from 1
 }
 
 func (k *keySet) open() openObject {
@@ -86,8 +86,8 @@ func (k *keySet) insert(object uint32, at int) bool {
 	}
 }
 
-// firstProbeSlot returns the slot at which the search for e starts. It mixes in the object's number, so
-// that many objects with the same keys spread over the index.
+// firstProbeSlot returns the position in the hash table at which the search for e starts. It mixes in the number of
+// the key's JSON object, so that many objects with the same keys spread over the index.
 func (k *keySet) firstProbeSlot(e indexSlot) int {
 	return int(e.hash^e.objectNumber*0x9e3779b1) & (len(k.index) - 1)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// The token counts of media, from the vendors' documentation of their largest common models. If a
-// target counts differently, package tokens learns that from its responses.
+// The token counts of media, from the vendors' documentation of their largest common models. If a provider's model
+// counts differently, package tokens corrects its estimates from the usage that the model reports.
 const (
 	// imageTokens applies to an image of any size, because providers scale images down. Anthropic
 	// counts width x height / 750, at most about 1,600. OpenAI's gpt-4o counts 85, plus 170 for each
@@ -23,7 +23,8 @@ const (
 	// Gemini counts 32 tokens per second of audio, and 263 more for video. OpenAI counts 10 for audio.
 	audioTokensPerSecond = 32
 	videoTokensPerSecond = 263 + audioTokensPerSecond
-	// These rates apply if a file does not state its own: 64 kbit/s for speech and 1 Mbit/s for video.
+	// These bit rates are used to estimate the duration of a file that does not state its bit rate: 64 kbit/s for
+	// speech and 1 Mbit/s for video.
 	audioBytesPerSecond = 8000
 	videoBytesPerSecond = 125_000
 	// remoteFileTokens applies to a document, audio or video that the provider fetches from a URL.

@@ -6,7 +6,7 @@ import "bytes"
 // provider has to look the element up by its ID.
 type promptItem struct {
 	hasID       bool
-	hasContent  bool // it has members other than metadata
+	hasContent  bool // the element has JSON members other than metadata such as its ID and type
 	isReasoning bool
 	isEncrypted bool // it has encrypted_content
 }
@@ -21,7 +21,8 @@ func (s *scanner) noteStoredObject(field []byte) {
 	}
 }
 
-// detectStoredObjectReference records whether a nested key, whose value comes next, refers to a stored object.
+// detectStoredObjectReference records whether a nested key, whose value comes next, refers to an object that the
+// provider stores, such as a file.
 func (s *scanner) detectStoredObjectReference(key []byte) {
 	if s.atEmptyValue() {
 		return
@@ -41,14 +42,15 @@ func (s *scanner) detectStoredObjectReference(key []byte) {
 	case "encrypted_content":
 		s.item.isEncrypted, s.item.hasContent = true, true
 	case "type", "role", "status", "summary", "revised_prompt":
-		// These are metadata. The content of a generated image is its result, not its revised prompt.
+		// The keys of the previous case are metadata, not content. That includes the revised prompt of a generated
+		// image, whose content is the image itself.
 	default:
 		s.item.hasContent = true
 	}
 }
 
-// finishPromptItem evaluates a complete element of the prompt. An element with an ID and no content stands
-// for a stored object, whatever its type. So does reasoning, unless it has encrypted content.
+// finishPromptItem evaluates a complete element of the prompt. An element with an ID and no content stands for an
+// object stored at the provider, whatever its type. So does a reasoning item, unless it has encrypted content.
 func (s *scanner) finishPromptItem() {
 	isStoredReasoning := s.item.isReasoning && !s.item.isEncrypted
 	if s.item.hasID && (!s.item.hasContent || isStoredReasoning) {

@@ -15,9 +15,9 @@ const (
 	MaxNumber = 1024    // length of a number in bytes
 )
 
-// toolOverheadBytes is added to the PromptBytes of a request with tools. Providers wrap tool definitions
-// in instructions (346 to 530 tokens at Anthropic, about 150 in Qwen's template), which the bound
-// for a small body would not cover.
+// toolOverheadBytes is added to the PromptBytes of a request with tools. Providers wrap tool definitions in
+// instructions (346 to 530 tokens at Anthropic, about 150 in Qwen's template), which an estimate from the size of a
+// small body would miss.
 const toolOverheadBytes = 1024
 
 // PreviousResponseID is the field with which a request continues a stored response.
@@ -29,12 +29,14 @@ type Summary struct {
 	Stream       bool
 	IncludeUsage bool // stream_options.include_usage
 
-	// MaxOutput is the highest limit on output tokens per choice in any spelling, or 0 if none is set.
+	// MaxOutput is the highest limit on output tokens per choice under any field name, such as max_tokens or
+	// n_predict, or 0 if none is set.
 	MaxOutput int64
 	// StandardMaxOutput is like MaxOutput, but considers only the fields that the endpoint's API
 	// defines, which every provider obeys.
 	StandardMaxOutput int64
-	// HasNonstandardMaxOutput is true if the body has other limits, which some servers obey instead.
+	// HasNonstandardMaxOutput is true if the body limits output tokens with fields that the endpoint's API does not
+	// define, which some servers obey instead.
 	HasNonstandardMaxOutput bool
 	// MinOutput is the number of output tokens that each choice must be allowed to reach, because of
 	// min_tokens or a thinking budget.
@@ -143,7 +145,7 @@ const (
 	inUninspected requestRegion = iota // nothing is inspected
 	inPrompt                           // content of the prompt, which may contain media
 	inMedia                            // images, audio and documents
-	inThinking                         // reasoning settings, which may contain a budget
+	inThinking                         // reasoning settings, which may contain a thinking token budget
 	inTools                            // tool definitions, which may include hosted tools
 	inOptions                          // objects whose "id" refers to a stored object
 )

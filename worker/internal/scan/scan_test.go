@@ -263,7 +263,7 @@ func wantPrompts(prompts, textBytes, tokenIDs int64) func(*scan.Summary) {
 	}
 }
 
-// equalSummaries compares the values in two summaries, but not their fields.
+// equalSummaries compares two request summaries, ignoring their lists of field offsets (Summary.Fields).
 func equalSummaries(a, b scan.Summary) bool {
 	sameLimits := a.MaxOutput == b.MaxOutput && a.StandardMaxOutput == b.StandardMaxOutput &&
 		a.HasNonstandardMaxOutput == b.HasNonstandardMaxOutput && a.MinOutput == b.MinOutput

@@ -72,7 +72,8 @@ func NewLedger(t testing.TB) *Ledger {
 		Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(Tenant)}, Spec: &cfg.Tenant,
 	}}
 	for name, spec := range cfg.Projects {
-		for env := range spec.Environments { // remove the model lists, because the ledger has no routes
+		// Remove the allowed models, because this cluster state has no routes for them.
+		for env := range spec.Environments {
 			spec.Environments[env] = manifest.Environment{}
 		}
 		objects = append(objects, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: Tenant, Name: name}, Spec: &spec})
@@ -120,7 +121,8 @@ func (l *Ledger) mustApply(cmd command.Command) any {
 	return r
 }
 
-// Begin starts an epoch with a new signing key. It returns the worker's Serve message and the private key.
+// Begin starts an epoch (one worker process's period of serving the tenant) with a new signing key. It returns the
+// worker's Serve message and the private key.
 func (l *Ledger) Begin() (control.Serve, ed25519.PrivateKey) {
 	l.t.Helper()
 	public, private, err := ed25519.GenerateKey(nil)

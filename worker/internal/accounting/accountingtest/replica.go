@@ -24,7 +24,8 @@ type Replica struct {
 	acksPaused         bool                    // acknowledgments are paused
 	segmentsByFirstSeq map[uint64]*segmentCopy // keyed by the segment's first record
 	lastStoredSeq      uint64                  // sequence number of the newest stored record
-	// Sequence number of the newest record that was acknowledged on arrival.
+	// Sequence number of the newest record that was acknowledged as soon as it arrived, that is, while
+	// acknowledgments were not paused.
 	ackedSeq uint64
 }
 
@@ -118,7 +119,7 @@ func (c *Replica) loadSegments(dir string) {
 		r := segment.NewReader(bytes.NewReader(b), h)
 		for r.Next() {
 		}
-		if r.Seq() == h.First { // the header of an empty segment is sent again with its first group
+		if r.Seq() == h.First { // an empty segment's header is sent again with its first records
 			continue
 		}
 		c.segmentsByFirstSeq[h.First] = &segmentCopy{header: h, bytes: b[:r.Offset()], nextSeq: r.Seq(), chainHash: r.Chain()}
