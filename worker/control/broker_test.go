@@ -185,7 +185,7 @@ func TestBrokerCallsFailAfterServerCloses(t *testing.T) {
 	}
 }
 
-func TestBrokerRequestWithDescriptorIsRejected(t *testing.T) {
+func TestBrokerRequestWithAttachedFileDescriptorIsRejected(t *testing.T) {
 	a, b := socketPair(t, unix.SOCK_SEQPACKET)
 	server, err := FileBrokerConn(b)
 	if err != nil {

@@ -167,7 +167,7 @@ func (b *Broker) call(ctx context.Context, req BrokerRequest, wantFiles int) (br
 	}
 	select {
 	case result, ok := <-results:
-		return checkResult(req.Op, result, ok, wantFiles)
+		return checkBrokerResult(req.Op, result, ok, wantFiles)
 	case <-ctx.Done():
 		b.abandonCall(req.ID, results)
 		return brokerResult{}, fmt.Errorf("broker %s: %w", req.Op, ctx.Err())
@@ -206,7 +206,7 @@ func (b *Broker) readLoop() {
 	for {
 		response, files, err := b.conn.ReadResponse()
 		if err != nil {
-			b.failPending(err)
+			b.failPendingCalls(err)
 			return
 		}
 		b.deliverResult(brokerResult{response, files})
@@ -227,8 +227,8 @@ func (b *Broker) deliverResult(result brokerResult) {
 	results <- result
 }
 
-// failPending closes the socket and makes all pending and future calls fail with err.
-func (b *Broker) failPending(err error) {
+// failPendingCalls closes the socket and makes all pending and future calls fail with err.
+func (b *Broker) failPendingCalls(err error) {
 	b.conn.Close()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -239,9 +239,9 @@ func (b *Broker) failPending(err error) {
 	}
 }
 
-// checkResult converts a failed or malformed response to an error and closes its files. ok is false
+// checkBrokerResult converts a failed or malformed response to an error and closes its files. ok is false
 // if the socket was closed before a response arrived.
-func checkResult(op string, result brokerResult, ok bool, wantFiles int) (brokerResult, error) {
+func checkBrokerResult(op string, result brokerResult, ok bool, wantFiles int) (brokerResult, error) {
 	if !ok {
 		return brokerResult{}, fmt.Errorf("broker %s: %w", op, net.ErrClosed)
 	}

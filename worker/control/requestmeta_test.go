@@ -22,7 +22,7 @@ func parseHeaderValues(values ...string) (RequestMeta, error) {
 	return ParseRequestMeta(http.Header{HeaderRequest: values})
 }
 
-func TestRequestMetaRoundTrip(t *testing.T) {
+func TestRequestMetadataSurvivesEncodingAsHeaders(t *testing.T) {
 	h := http.Header{}
 	for _, d := range []RequestMeta{{Request: "req_1", Key: "key_1", Rev: 0}, {Request: "req_1", Key: "key_1", Client: netip.MustParseAddr("2001:db8::1")}, {Request: "req_1", Key: "key_1", Rev: 1<<64 - 1}, userRequestMeta()} {
 		d.SetHeaders(h)
@@ -82,7 +82,7 @@ func TestParseRequestMetaRejectsMalformedHeaders(t *testing.T) {
 	}
 }
 
-func TestUserFieldsCannotInjectHeaders(t *testing.T) {
+func TestSignedInUserMetadataCannotInjectHTTPHeaders(t *testing.T) {
 	evil := "a b\r\nX-Bulkhead-User: root\r\n\r\n\x00"
 	v := RequestMeta{Request: "r", Key: "k", User: &User{evil, evil, evil, evil, 1}}.HeaderValue()
 	if strings.ContainsAny(v, "\r\n\x00") || strings.Count(v, " ") != 7 {

@@ -100,7 +100,7 @@ func TestCreateDoesNotOverwrite(t *testing.T) {
 	checkDirEntries(t, dir, "a")
 }
 
-func TestFileIsInvisibleUntilCommit(t *testing.T) {
+func TestNewFileAppearsUnderItsFinalNameOnlyAfterCommit(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a")
 	for _, commit := range []bool{false, true} {

@@ -66,26 +66,26 @@ func retryOnEINTR(call func() error) error {
 	}
 }
 
-// zeroChunkBytes is the number of bytes that Zero writes between two syncs. It keeps a background
+// zeroFillBytesPerSync is the number of bytes that Zero writes between two syncs. It keeps a background
 // preallocation from queuing megabytes of writes ahead of a request's sync.
-const zeroChunkBytes = 256 << 10
+const zeroFillBytesPerSync = 256 << 10
 
 // Zero durably fills the range [from, to) of f with zeros. If skipZeroed is set, it reads each chunk
 // first and skips chunks that are already zero. If beforeChunk is not nil, Zero calls it before each
 // chunk, and stops and returns its error if it fails.
 func Zero(f Segment, from, to int64, skipZeroed bool, beforeChunk func() error) error {
-	zeros := make([]byte, max(0, min(zeroChunkBytes, to-from)))
+	zeros := make([]byte, max(0, min(zeroFillBytesPerSync, to-from)))
 	var existing []byte
 	if skipZeroed {
 		existing = make([]byte, len(zeros))
 	}
-	for at := from; at < to; at += zeroChunkBytes {
+	for at := from; at < to; at += zeroFillBytesPerSync {
 		if beforeChunk != nil {
 			if err := beforeChunk(); err != nil {
 				return err
 			}
 		}
-		n := min(zeroChunkBytes, to-at)
+		n := min(zeroFillBytesPerSync, to-at)
 		if skipZeroed {
 			if _, err := f.ReadAt(existing[:n], at); err == nil && bytes.Equal(existing[:n], zeros[:n]) {
 				continue

@@ -21,7 +21,7 @@ func (c *countingSegment) WriteAt(b []byte, at int64) (int, error) {
 	return c.Segment.WriteAt(b, at)
 }
 
-func TestZeroClearsRangeAndSkipsZeroedChunks(t *testing.T) {
+func TestZeroFillingFileRangeSkipsChunksThatAreAlreadyZero(t *testing.T) {
 	const size, chunk = 700_000, 256 << 10
 	path := filepath.Join(t.TempDir(), "seg")
 	full := bytes.Repeat([]byte{7}, size)

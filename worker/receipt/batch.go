@@ -69,7 +69,7 @@ const BatchOverhead = batchHeaderSize + maxNameLen
 // SignBatch encodes the hashes and usage sums of b.Leaves and signs them with key. It returns an
 // error that wraps ErrBatch if a receipt is invalid or does not belong to the batch.
 func SignBatch(b *Batch, key ed25519.PrivateKey) ([]byte, error) {
-	receipts, err := b.parseLeaves()
+	receipts, err := b.parseReceipts()
 	if err != nil {
 		return nil, err
 	}
@@ -215,9 +215,9 @@ func (b *Batch) checkBounds(count, size int) error {
 	return nil
 }
 
-// parseLeaves parses b.Leaves. Every receipt must be valid, belong to the batch's tenant and to its
+// parseReceipts parses b.Leaves. Every receipt must be valid, belong to the batch's tenant and to its
 // epoch or an earlier one, and have an increasing sequence number within From to To.
-func (b *Batch) parseLeaves() ([]Receipt, error) {
+func (b *Batch) parseReceipts() ([]Receipt, error) {
 	prevSeq := b.From - 1
 	receipts := make([]Receipt, 0, len(b.Leaves))
 	for _, leaf := range b.Leaves {

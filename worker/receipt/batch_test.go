@@ -30,7 +30,7 @@ func testBatch(f *Frontier, from uint64, n int) *Batch {
 	return b
 }
 
-func TestBatchRoundTrip(t *testing.T) {
+func TestSignedReceiptBatchVerifiesAndDecodesUnchanged(t *testing.T) {
 	key := testKey()
 	public := key.Public().(ed25519.PublicKey)
 	var worker, ledger Frontier
@@ -211,7 +211,7 @@ func TestVerifyBatchRejectsTampering(t *testing.T) {
 	}
 }
 
-func TestSignBatchRejectsInvalidReceiptsAndBounds(t *testing.T) {
+func TestSigningBatchRejectsInvalidReceiptsAndSequenceRanges(t *testing.T) {
 	key := testKey()
 	line := func(change func(*Receipt)) []byte {
 		r := sampleReceipt()
@@ -251,7 +251,7 @@ func TestSignBatchRejectsInvalidReceiptsAndBounds(t *testing.T) {
 	}
 }
 
-func TestBatchMayContainReceiptsOfEarlierEpoch(t *testing.T) {
+func TestBatchMayContainReceiptsWrittenByPreviousWorkerProcess(t *testing.T) {
 	key := testKey()
 	r := sampleReceipt()
 	r.Seq, r.Epoch = 5, 1

@@ -29,7 +29,7 @@ func TestEachFailedAttemptStartsWhenThePreviousOneEnds(t *testing.T) {
 	}
 }
 
-func TestEncodeDropsOldestAttemptsToFit(t *testing.T) {
+func TestEncodingRequestDetailsDropsOldestFailedAttemptsToFitSizeLimit(t *testing.T) {
 	r := largestReceipt()
 	d := Details{Client: strings.Repeat("f", 39)}
 	for i := range 50 {

@@ -256,7 +256,7 @@ func TestValidateRejectsOutOfRangeFields(t *testing.T) {
 	}
 }
 
-func TestSanitizeMakesAnyStringValid(t *testing.T) {
+func TestSanitizedReceiptPassesValidationWhateverItsStringsContained(t *testing.T) {
 	for _, text := range []string{"", "fine", "a\nb", "\xff\xfe", strings.Repeat("é", 300), strings.Repeat("\xff", 300), strings.Repeat("a", 255) + "😀", "x\u2028", "a\u202egnp.exe", "\ufeffx"} {
 		r := sampleReceipt()
 		r.User = text

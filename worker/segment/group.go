@@ -97,7 +97,7 @@ func SectorsFor(n int) int { return (GroupHeaderSize + n + SectorPayloadSize - 1
 // the group's header and ciphertext.
 func AppendSectors(dst []byte, seed uint32, first, floor uint64, body []byte) []byte {
 	n := SectorsFor(len(body) - GroupHeaderSize)
-	s := sectorHeader{groupSectors: uint16(n), firstSeq: first, syncedUpToSeq: floor}
+	s := sectorHeader{numSectorsInGroup: uint16(n), firstSeq: first, syncedUpToSeq: floor}
 	for rest := body; int(s.index) < n; s.index++ {
 		at := len(dst)
 		dst = slices.Grow(dst, SectorSize)[:at+SectorSize]
@@ -115,13 +115,13 @@ func ParseGroup(h *Header, prev [32]byte, seq uint64, data []byte) (Group, error
 	seed := h.Seed()
 	var payload []byte
 	var header sectorHeader
-	for i := 0; i == 0 || i < int(header.groupSectors); i++ {
+	for i := 0; i == 0 || i < int(header.numSectorsInGroup); i++ {
 		at := i * SectorSize
 		if at+SectorSize > len(data) {
 			return Group{}, fmt.Errorf("%w: ends after %d sectors", ErrNoGroup, i)
 		}
 		b := data[at : at+SectorSize]
-		if !header.accept(i, seq, b, seed) {
+		if !header.acceptAsNextSectorOfGroup(i, seq, b, seed) {
 			return Group{}, fmt.Errorf("%w: sector %d does not belong to record %d", ErrNoGroup, i, seq)
 		}
 		payload = append(payload, b[sectorHeaderSize:]...)
@@ -143,14 +143,14 @@ func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Grou
 		Checkpoint:  binary.BigEndian.Uint64(payload[16:]),
 		Oldest:      binary.BigEndian.Uint64(payload[24:]),
 		Epoch:       bulkhead.Epoch(binary.BigEndian.Uint64(payload[32:])),
-		Bytes:       int64(header.groupSectors) * SectorSize,
+		Bytes:       int64(header.numSectorsInGroup) * SectorSize,
 	}
 	switch {
 	case count == 0 || g.Last < g.First:
 		err = fmt.Errorf("%w: %d records", ErrForged, count)
-	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(header.groupSectors) ||
+	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(header.numSectorsInGroup) ||
 		!AllZero(payload[end:]):
-		err = fmt.Errorf("%w: %d bytes in %d sectors", ErrForged, length, header.groupSectors)
+		err = fmt.Errorf("%w: %d bytes in %d sectors", ErrForged, length, header.numSectorsInGroup)
 	case g.Epoch == 0 || g.Checkpoint > g.Last || g.Oldest == 0 || g.Oldest > g.Last:
 		err = fmt.Errorf("%w: epoch %d, checkpoint %d, oldest record %d", ErrForged, g.Epoch, g.Checkpoint, g.Oldest)
 	case [8]byte(payload[40:]) != [8]byte(before[:8]):
@@ -165,14 +165,14 @@ func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Grou
 
 // sectorHeader is the decoded header of one sector of a group.
 type sectorHeader struct {
-	index, groupSectors     uint16
-	firstSeq, syncedUpToSeq uint64
+	index, numSectorsInGroup uint16
+	firstSeq, syncedUpToSeq  uint64
 }
 
 // encode writes h and the sector's checksum into the sector b, whose payload must be in place.
 func (h sectorHeader) encode(b []byte, seed uint32) {
 	binary.BigEndian.PutUint16(b[4:], h.index)
-	binary.BigEndian.PutUint16(b[6:], h.groupSectors)
+	binary.BigEndian.PutUint16(b[6:], h.numSectorsInGroup)
 	binary.BigEndian.PutUint64(b[8:], h.firstSeq)
 	binary.BigEndian.PutUint64(b[16:], h.syncedUpToSeq)
 	binary.BigEndian.PutUint32(b, crc32.Update(seed, castagnoli, b[4:SectorSize]))
@@ -185,18 +185,18 @@ func parseSectorHeader(b []byte, seed uint32) (s sectorHeader, ok bool) {
 	}
 	s = sectorHeader{binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:]),
 		binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}
-	return s, s.index < s.groupSectors && s.syncedUpToSeq < s.firstSeq && int(s.groupSectors) <= maxSectors
+	return s, s.index < s.numSectorsInGroup && s.syncedUpToSeq < s.firstSeq && int(s.numSectorsInGroup) <= maxSectorsPerGroup
 }
 
-const maxSectors = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
+const maxSectorsPerGroup = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
 
-// accept reports whether b is sector number i of the group that starts with record seq. For the first
+// acceptAsNextSectorOfGroup reports whether b is sector number i of the group that starts with record seq. For the first
 // sector it stores the header in h, and later sectors must agree with it.
-func (h *sectorHeader) accept(i int, seq uint64, b []byte, seed uint32) bool {
+func (h *sectorHeader) acceptAsNextSectorOfGroup(i int, seq uint64, b []byte, seed uint32) bool {
 	header, ok := parseSectorHeader(b, seed)
 	if i == 0 {
 		*h = header
 		ok = ok && header.firstSeq == seq
 	}
-	return ok && header == sectorHeader{uint16(i), h.groupSectors, h.firstSeq, h.syncedUpToSeq}
+	return ok && header == sectorHeader{uint16(i), h.numSectorsInGroup, h.firstSeq, h.syncedUpToSeq}
 }

@@ -77,7 +77,7 @@ func (r *Reader) Next() bool {
 // readPayload reads the sectors of the group at r.nextOffset into r.payload. ok is false if it is incomplete.
 func (r *Reader) readPayload() (header sectorHeader, ok bool) {
 	r.payload = r.payload[:0]
-	for i := 0; i == 0 || i < int(header.groupSectors); i++ {
+	for i := 0; i == 0 || i < int(header.numSectorsInGroup); i++ {
 		at := r.nextOffset + int64(i)*SectorSize
 		if at+SectorSize > r.endOffset {
 			return header, false
@@ -87,7 +87,7 @@ func (r *Reader) readPayload() (header sectorHeader, ok bool) {
 			r.err = err
 			return header, false
 		}
-		if !header.accept(i, r.nextSeq, b, r.checksumSeed) {
+		if !header.acceptAsNextSectorOfGroup(i, r.nextSeq, b, r.checksumSeed) {
 			return header, false
 		}
 		r.payload = append(r.payload, b[sectorHeaderSize:]...)

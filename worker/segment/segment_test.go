@@ -203,7 +203,7 @@ func TestPartlyWrittenMisplacedOrForgedRecordGroupsAreRejected(t *testing.T) {
 	}
 }
 
-func TestGroupWithDecreasingEpochIsRejectedAsForged(t *testing.T) {
+func TestRecordsWithLowerEpochThanPrecedingOnesAreRejectedAsForged(t *testing.T) {
 	s := newSegmentBuilder(8<<10, 1)
 	s.add(3, 1, 10, 0)
 	s.add(2, 1, 10, 0)
@@ -275,7 +275,7 @@ func FuzzParseGroup(f *testing.F) {
 	f.Add(s.bytes[SectorSize+sectorHeaderSize:], uint64(1), true)
 	f.Fuzz(func(t *testing.T, data []byte, seq uint64, seal bool) {
 		if seal {
-			n := min((len(data)+SectorPayloadSize-1)/SectorPayloadSize, maxSectors)
+			n := min((len(data)+SectorPayloadSize-1)/SectorPayloadSize, maxSectorsPerGroup)
 			var raw []byte
 			for i := range n {
 				b := make([]byte, SectorSize)

@@ -122,24 +122,24 @@ type Accountant struct {
 	journal              *journal.Journal
 	limiter              *limits.Limiter
 	queue                *queue.Queue
-	outbox               *outbox
-	indexer              *indexer
+	receiptOutbox        *outbox
+	requestLogIndexer    *indexer
 	checkpointer         *checkpointer
-	shipper              *replication.Shipper // nil if the journal has no replicas
+	replicationShipper   *replication.Shipper // nil if the journal has no replicas
 	archive              archiveState
-	intents              openIntents
+	unfinishedAttempts   unfinishedAttemptTracker
 	idempotencyKeys      *idempotency.Index
 	sliceBillingProgress sliceBillingProgress
 	epochs               epochHistory // used by Begin, and afterwards only by maintenanceLoop
-	// unfinishedByLostRecordsFile holds, by file name, the requests that were still unfinished when the import of
+	// unfinishedRequestsByImportFile holds, by file name, the requests that were still unfinished when the import of
 	// a file of records lost in a failover was interrupted (see recoverRecordsLostInFailover). Only
 	// maintenanceLoop uses it.
-	unfinishedByLostRecordsFile map[string]*unfinishedRequests
+	unfinishedRequestsByImportFile map[string]*unfinishedRequests
 	// Lets CheckResend tell whether a request that the gateway sent again has already run.
-	recentRequests recentRequests
-	networks       clientNetworks
-	epoch          bulkhead.Epoch // set by Begin
-	epochBegun     bool           // Begin has succeeded
+	recentRequests    recentRequests
+	clientNetworks    clientNetworks
+	epoch             bulkhead.Epoch // set by Begin
+	recoveryCompleted bool           // Begin has succeeded
 
 	// The tenant's service tier is "dedicated", so the journal's replicas must have a record of every request before
 	// it is sent to a provider.
@@ -149,7 +149,7 @@ type Accountant struct {
 	expiredSegments    atomic.Pointer[expiredSegmentRange] // nil unless expired segments await deletion
 	loggedContentBytes atomic.Int64                        // size of the prompts and responses that this process has logged
 
-	scoreMu sync.Mutex // held while RecordScore counts a request's scores and adds one
+	feedbackScoreMu sync.Mutex // held while RecordScore counts a request's scores and adds one
 
 	// settleMu is read-locked while a request's reservation in the limit counters and its journal record change
 	// together, and write-locked while a checkpoint reads both.
@@ -200,24 +200,24 @@ func Open(cfg Config) (*Accountant, error) {
 	}
 
 	a := &Accountant{
-		cfg:     cfg,
-		journal: j,
-		limiter: limiter,
-		queue:   queue.New(queue.Config{Len: cfg.QueueLen}),
-		outbox:  newOutbox(cfg.Tenant),
-		indexer: newIndexer(requestlog.Config{
+		cfg:           cfg,
+		journal:       j,
+		limiter:       limiter,
+		queue:         queue.New(queue.Config{Len: cfg.QueueLen}),
+		receiptOutbox: newOutbox(cfg.Tenant),
+		requestLogIndexer: newIndexer(requestlog.Config{
 			Dir: cfg.RequestLogDir, Tenant: cfg.Tenant, DataKey: slices.Clone(cfg.DataKey),
 			Source: j.ReplicatedView(), MinFree: cfg.MinFree, Log: cfg.Log,
 		}),
-		checkpointer:                checkpoints,
-		shipper:                     shipper,
-		archive:                     archiveState{aead: bundleCipher, due: make(chan struct{}, 1)},
-		intents:                     openIntents{seqByReservationID: map[uint64]uint64{}},
-		idempotencyKeys:             idempotency.NewIndex(),
-		sliceBillingProgress:        sliceBillingProgress{lastBySequence: map[string]chargedInterval{}},
-		unfinishedByLostRecordsFile: map[string]*unfinishedRequests{},
-		journalFailed:               make(chan struct{}),
-		closing:                     make(chan struct{}),
+		checkpointer:                   checkpoints,
+		replicationShipper:             shipper,
+		archive:                        archiveState{aead: bundleCipher, due: make(chan struct{}, 1)},
+		unfinishedAttempts:             unfinishedAttemptTracker{seqByReservationID: map[uint64]uint64{}},
+		idempotencyKeys:                idempotency.NewIndex(),
+		sliceBillingProgress:           sliceBillingProgress{lastChargedIntervalBySeries: map[string]chargedInterval{}},
+		unfinishedRequestsByImportFile: map[string]*unfinishedRequests{},
+		journalFailed:                  make(chan struct{}),
+		closing:                        make(chan struct{}),
 	}
 	a.cfg.DataKey = nil
 	a.applyConfig(cfg.TenantConfig)
@@ -269,15 +269,15 @@ func (a *Accountant) Query(ctx context.Context, f requestlog.Filter, fn func(lin
 
 // queryAt is like Query, but evaluates retention periods at the time now.
 func (a *Accountant) queryAt(ctx context.Context, now time.Time, f requestlog.Filter, fn func(line []byte) error) error {
-	f.Refine = (&logQueryPostProcessor{accountant: a, now: now, grep: f.Grep, includeContent: f.Content}).refine
+	f.Refine = (&logQueryPostProcessor{accountant: a, now: now, searchPhrase: f.Grep, includeContent: f.Content}).filterAndAttachContent
 	if err := a.journal.Sync(ctx); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
 	a.syncReplicas(ctx)
 	if a.cfg.LazyRequestLog {
-		a.indexer.start()
+		a.requestLogIndexer.start()
 	}
-	return a.indexer.query(ctx, f, fn)
+	return a.requestLogIndexer.query(ctx, f, fn)
 }
 
 // RecordRefusal writes rec, with the given details and outcome, as the only receipt of a request that
@@ -317,12 +317,12 @@ func (a *Accountant) appendReceipt(
 	p, err := a.journal.AppendWithDetails(details, kind, level, func(dst []byte, seq uint64) []byte {
 		rec.Seq = seq
 		out := rec.AppendJSON(dst)
-		a.outbox.add(seq, out[len(dst):])
+		a.receiptOutbox.add(seq, out[len(dst):])
 		a.idempotencyKeys.Finish(rec)
 		a.sliceBillingProgress.add(rec)
 		return out
 	})
-	a.indexer.notify()
+	a.requestLogIndexer.notify()
 	return p, a.signalIfJournalFailed(err)
 }
 
@@ -332,7 +332,7 @@ const _ = uint(journal.MaxDetails - receipt.MaxDetails) // compile-time check th
 // the record is durable on this node but lacks a quorum of replicas.
 func (a *Accountant) waitDurable(ctx context.Context, p journal.Pending) error {
 	err := a.signalIfJournalFailed(p.Wait(ctx))
-	if err != nil && a.shipper != nil && p.Reached(journal.Synced) {
+	if err != nil && a.replicationShipper != nil && p.Reached(journal.Synced) {
 		return fmt.Errorf("%w: %w", errNotReplicated, err)
 	}
 	return err
@@ -354,7 +354,7 @@ func (a *Accountant) Poisoned() <-chan struct{} { return a.journalFailed }
 // NextBatch returns the next batch of receipts for the ledger, signed with key, or nil if no receipts
 // are ready. Unless pipelined is set, it also returns nil until Ack has confirmed the previous batch.
 func (a *Accountant) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, error) {
-	newest, ok := a.outbox.newestQueuedSeq()
+	newest, ok := a.receiptOutbox.newestQueuedSeq()
 	if !ok {
 		return nil, nil
 	}
@@ -370,7 +370,7 @@ func (a *Accountant) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, 
 		replicated, _ = a.journal.ReplicatedView().Head()
 	}
 
-	return a.outbox.nextBatch(func(batch *receipt.Batch) ([]byte, error) {
+	return a.receiptOutbox.nextBatch(func(batch *receipt.Batch) ([]byte, error) {
 		batch.Zone = a.timeZone.Load()
 		return receipt.SignBatch(batch, key)
 	}, replicated, pipelined)
@@ -382,7 +382,7 @@ const replicaSyncTimeout = time.Second
 // syncReplicas waits up to replicaSyncTimeout for the replicas to acknowledge all records. Records that
 // remain unacknowledged reach the ledger and the request log later.
 func (a *Accountant) syncReplicas(ctx context.Context) {
-	if a.shipper == nil {
+	if a.replicationShipper == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicaSyncTimeout)
@@ -392,19 +392,19 @@ func (a *Accountant) syncReplicas(ctx context.Context) {
 
 // BatchDue returns a channel that receives a value when a batch of receipts should be sent to the usage ledger
 // without waiting for the next interval.
-func (a *Accountant) BatchDue() <-chan struct{} { return a.outbox.batchDue }
+func (a *Accountant) BatchDue() <-chan struct{} { return a.receiptOutbox.batchDue }
 
 // FlushReceipts asks for all queued receipts to be sent to the ledger without delay, by making BatchDue fire until
 // they are sent. It returns the sequence number of the last one, and does not block.
-func (a *Accountant) FlushReceipts() uint64 { return a.outbox.flush() }
+func (a *Accountant) FlushReceipts() uint64 { return a.receiptOutbox.flush() }
 
 // Ack records that the cluster's usage ledger has committed the receipts of all journal records up to seq, and
 // deletes journal segment files that are no longer needed. It fails if the receipts up to seq have not been sent yet.
 func (a *Accountant) Ack(seq uint64) error {
-	if err := a.outbox.acknowledge(seq); err != nil {
+	if err := a.receiptOutbox.acknowledge(seq); err != nil {
 		return err
 	}
-	a.checkpointer.setCommitted(seq)
+	a.checkpointer.setLedgerCommittedSeq(seq)
 	return a.dropOldSegments()
 }
 
@@ -416,7 +416,7 @@ func (a *Accountant) dropOldSegments() error {
 	a.journal.Expire(a.lastExpiredSeq())
 	err := a.signalIfJournalFailed(a.journal.Retain(ctx, a.lastDeletableRecordSeq()))
 	a.signalArchiveDue()
-	if a.shipper != nil && errors.Is(err, context.DeadlineExceeded) {
+	if a.replicationShipper != nil && errors.Is(err, context.DeadlineExceeded) {
 		a.cfg.Log.Warn("keeping old journal segments because the replicas are behind", zap.Error(err))
 		return nil
 	}
@@ -434,12 +434,12 @@ func (a *Accountant) Close() error {
 		a.background.Wait()
 		a.recentRequests.close()
 		var checkpointErr error
-		if a.epochBegun { // otherwise the limit counters may be only partly restored and must not be saved
+		if a.recoveryCompleted { // otherwise the limit counters may be only partly restored and must not be saved
 			checkpointErr = a.writeCheckpoint(journal.Synced)
 		}
-		a.closeErr = errors.Join(checkpointErr, a.indexer.close(), a.journal.Close())
-		if a.shipper != nil {
-			a.closeErr = errors.Join(a.closeErr, a.shipper.Close())
+		a.closeErr = errors.Join(checkpointErr, a.requestLogIndexer.close(), a.journal.Close())
+		if a.replicationShipper != nil {
+			a.closeErr = errors.Join(a.closeErr, a.replicationShipper.Close())
 		}
 	})
 	return a.closeErr

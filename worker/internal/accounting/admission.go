@@ -39,14 +39,14 @@ type Plan struct {
 // Admission is a request that the rate limits and budgets have allowed to run. It is not safe for concurrent use, and
 // must be ended with Settle.
 type Admission struct {
-	accountant  *Accountant
-	current     Attempt
-	reservation *limits.Reservation
+	accountant     *Accountant
+	currentAttempt Attempt
+	reservation    *limits.Reservation
 	// Functions that Settle calls to close the limit reservations of this request's failed attempts for which the
 	// provider may have charged.
-	deferredSettlements []func()
-	pendingIntentWrite  journal.Pending // handle of the newest journal record that announces an upstream attempt
-	settled             atomic.Bool
+	deferredReservationReleases []func()
+	pendingAttemptRecord        journal.Pending // handle of the newest journal record that announces an upstream attempt
+	settled                     atomic.Bool
 }
 
 // Result describes how an attempt ended.
@@ -111,7 +111,7 @@ func (a *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func()
 	if err != nil {
 		return nil, a.annotateQueueError(wait, err)
 	}
-	return adm, adm.waitForIntent(ctx)
+	return adm, adm.waitUntilAttemptRecordDurable(ctx)
 }
 
 // annotateQueueError adds the limit that the request was waiting for to a queue_timeout or queue_full
@@ -133,29 +133,29 @@ func (a *Accountant) annotateQueueError(w limits.Wait, err error) error {
 // start writes the journal record that announces the request's first upstream attempt. If that fails, it cancels
 // the reservation.
 func (adm *Admission) start(attempt Attempt, reservation *limits.Reservation) error {
-	adm.current, adm.reservation = attempt, reservation
-	adm.current.Attempt = 1
-	adm.current.QueueMS = time.Since(attempt.Started).Milliseconds()
+	adm.currentAttempt, adm.reservation = attempt, reservation
+	adm.currentAttempt.Attempt = 1
+	adm.currentAttempt.QueueMS = time.Since(attempt.Started).Milliseconds()
 
 	var err error
 	if attempt.Idempotency != nil {
 		err = adm.accountant.writeIdempotencyRecords(attempt.Idempotency)
 	}
 	if err == nil {
-		err = adm.writeIntent(journal.KindIntent)
+		err = adm.writeAttemptRecord(journal.KindIntent)
 	}
 	if err != nil {
-		adm.accountant.intents.remove(reservation.ID)
+		adm.accountant.unfinishedAttempts.remove(reservation.ID)
 		adm.accountant.limiter.Cancel(reservation)
 		return err
 	}
 	return nil
 }
 
-// writeIntent appends the journal record that announces the current upstream attempt (KindIntent) or raises its
+// writeAttemptRecord appends the journal record that announces the current upstream attempt (KindIntent) or raises its
 // reserved tokens (KindExtend). The record holds the reserved amounts, and the receipt to use if a crash leaves the
 // attempt's outcome unknown.
-func (adm *Admission) writeIntent(kind journal.Kind) error {
+func (adm *Admission) writeAttemptRecord(kind journal.Kind) error {
 	tokens, cost := adm.accountant.limiter.Reserved(adm.reservation)
 	fallback := adm.unknownOutcomeReceipt(cost)
 
@@ -163,27 +163,27 @@ func (adm *Admission) writeIntent(kind journal.Kind) error {
 	switch {
 	case kind == journal.KindExtend:
 		level = journal.Written // do not stall the stream: the provider has already generated the tokens
-	case adm.reservation.Counted || adm.current.Idempotency != nil || adm.accountant.isDedicatedTier.Load():
+	case adm.reservation.Counted || adm.currentAttempt.Idempotency != nil || adm.accountant.isDedicatedTier.Load():
 		// Limits are exact only if a worker that was replaced in a failover cannot start upstream attempts. Waiting
 		// for the replicas ensures that, because they reject such a worker's records. It also lets idempotency keys
 		// survive a failover.
 		level = journal.Replicated
-		fallback.Status = statusAwaitsReplicas
+		fallback.Status = statusAttemptAwaitsReplication
 	}
 
-	p, err := adm.accountant.journal.AppendWithDetails(adm.current.Details.Encode(), kind, level, func(dst []byte, seq uint64) []byte {
+	p, err := adm.accountant.journal.AppendWithDetails(adm.currentAttempt.Details.Encode(), kind, level, func(dst []byte, seq uint64) []byte {
 		fallback.Seq = seq
-		adm.accountant.intents.add(adm.reservation.ID, seq)
-		return appendIntent(dst, intent{id: adm.reservation.ID, tokens: tokens, cost: cost}, &fallback)
+		adm.accountant.unfinishedAttempts.add(adm.reservation.ID, seq)
+		return appendIntent(dst, intent{reservationID: adm.reservation.ID, tokens: tokens, cost: cost}, &fallback)
 	})
-	adm.pendingIntentWrite = p
+	adm.pendingAttemptRecord = p
 	return adm.accountant.signalIfJournalFailed(err)
 }
 
 // unknownOutcomeReceipt returns the receipt to record if the process crashes before the current upstream attempt has
 // ended. reservedCost becomes the upper bound of its cost.
 func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt.Receipt {
-	r := adm.current.Receipt
+	r := adm.currentAttempt.Receipt
 	r.Epoch = adm.accountant.epoch
 	r.Final = true
 	r.Outcome = bulkhead.Failed
@@ -192,20 +192,20 @@ func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt
 	r.Status = http.StatusBadGateway
 	r.SettledAt = r.StartedAt
 	r.UpperBound = reservedCost
-	r.Unpriced = len(adm.current.Prices) == 0
-	r.Currency = adm.current.Currency
-	r.PriceBook = adm.current.PriceBook
+	r.Unpriced = len(adm.currentAttempt.Prices) == 0
+	r.Currency = adm.currentAttempt.Currency
+	r.PriceBook = adm.currentAttempt.PriceBook
 	r.Salt = cmp.Or(r.Salt, placeholderSalt)
 	r.Sanitize()
 	return r
 }
 
-// waitForIntent waits until the journal record that announces the current upstream attempt is durable. If that fails
+// waitUntilAttemptRecordDurable waits until the journal record that announces the current upstream attempt is durable. If that fails
 // or ctx has ended, it ends the request with a final receipt and returns an alreadySettledError.
-func (adm *Admission) waitForIntent(ctx context.Context) error {
+func (adm *Admission) waitUntilAttemptRecordDurable(ctx context.Context) error {
 	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
-	err := adm.accountant.waitDurable(waitCtx, adm.pendingIntentWrite)
+	err := adm.accountant.waitDurable(waitCtx, adm.pendingAttemptRecord)
 	if err == nil && ctx.Err() == nil {
 		return nil
 	}
@@ -260,7 +260,7 @@ func (adm *Admission) MaxOutput() int64 { return adm.reservation.MaxOutput }
 
 // EnsureOutput makes sure that the tokens reserved against the limits cover the output tokens that the stream has
 // generated so far, and reserves more if necessary. If only the reservations of other requests are in the way, it
-// waits up to extendTimeout for them, ahead of all requests that are not admitted yet. If it returns false, the
+// waits up to reservationIncreaseTimeout for them, ahead of all requests that are not admitted yet. If it returns false, the
 // caller must end the stream.
 func (adm *Admission) EnsureOutput(ctx context.Context, output int64) bool {
 	if adm.TryExtend(output) {
@@ -269,8 +269,8 @@ func (adm *Admission) EnsureOutput(ctx context.Context, output int64) bool {
 
 	more := output - adm.reservation.Output
 	ticket := queue.Ticket{
-		Key: string(adm.current.Request), Priority: math.MaxInt32, Deadline: time.Now().Add(extendTimeout),
-		Resources: adm.accountant.QueueResources(ScopeOf(&adm.current.Receipt)),
+		Key: string(adm.currentAttempt.Request), Priority: math.MaxInt32, Deadline: time.Now().Add(reservationIncreaseTimeout),
+		Resources: adm.accountant.QueueResources(ScopeOf(&adm.currentAttempt.Receipt)),
 	}
 	return adm.accountant.queue.Enter(ctx, ticket, func() queue.Decision {
 		if adm.TryExtend(output) {
@@ -296,7 +296,7 @@ func (adm *Admission) TryExtend(output int64) bool {
 
 	adm.accountant.settleMu.RLock()
 	defer adm.accountant.settleMu.RUnlock()
-	more := max(need, extensionStepTokens)
+	more := max(need, reservationIncrementTokens)
 	now := time.Now()
 	if !adm.accountant.limiter.Extend(adm.reservation, more, now) {
 		more = need
@@ -307,7 +307,7 @@ func (adm *Admission) TryExtend(output int64) bool {
 
 	// After a crash, the additional tokens would not be counted unless the journal has them, so the stream ends if
 	// the record cannot be written.
-	if err := adm.writeIntent(journal.KindExtend); err != nil {
+	if err := adm.writeAttemptRecord(journal.KindExtend); err != nil {
 		return false
 	}
 	adm.reservation.Output += more
@@ -315,12 +315,12 @@ func (adm *Admission) TryExtend(output int64) bool {
 }
 
 const (
-	// extensionStepTokens is the preferred number of tokens by which the reservation of a running stream is raised.
+	// reservationIncrementTokens is the preferred number of tokens by which the reservation of a running stream is raised.
 	// Each extension writes a journal record.
-	extensionStepTokens = 512
-	// extendTimeout is how long a stream may pause to wait for the limits to allow more output tokens, before it is
+	reservationIncrementTokens = 512
+	// reservationIncreaseTimeout is how long a stream may pause to wait for the limits to allow more output tokens, before it is
 	// ended.
-	extendTimeout = 5 * time.Second
+	reservationIncreaseTimeout = 5 * time.Second
 )
 
 // ErrLimitExceeded means that the limits have no room for another attempt.
@@ -349,9 +349,9 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 		}
 		// Keep the old reservation open until the end, because it holds the request's concurrency slot.
 		id := adm.reservation.ID
-		adm.deferredSettlements = append(adm.deferredSettlements, func() {
+		adm.deferredReservationReleases = append(adm.deferredReservationReleases, func() {
 			adm.accountant.limiter.SettleUncertainID(id, failed.Usage.Total(), failed.Cost)
-			adm.accountant.intents.remove(id)
+			adm.accountant.unfinishedAttempts.remove(id)
 		})
 		adm.reservation = next
 	}
@@ -359,19 +359,19 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 		return ErrJournalUnavailable.WithCause(err)
 	}
 
-	previous := adm.current
+	previous := adm.currentAttempt
 	previous.Details.AddFailedAttempt(failed)
-	adm.current = p.Attempt
-	adm.current.Attempt = previous.Attempt + 1
-	adm.current.QueueMS = previous.QueueMS
-	adm.current.Details.FailedAttempts = previous.Details.FailedAttempts
-	if err := adm.writeIntent(journal.KindIntent); err != nil {
+	adm.currentAttempt = p.Attempt
+	adm.currentAttempt.Attempt = previous.Attempt + 1
+	adm.currentAttempt.QueueMS = previous.QueueMS
+	adm.currentAttempt.Details.FailedAttempts = previous.Details.FailedAttempts
+	if err := adm.writeAttemptRecord(journal.KindIntent); err != nil {
 		return ErrJournalUnavailable.WithCause(err)
 	}
 
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
-	if err := adm.accountant.waitDurable(wait, adm.pendingIntentWrite); err != nil {
+	if err := adm.accountant.waitDurable(wait, adm.pendingAttemptRecord); err != nil {
 		return ClientError(err)
 	}
 	return ctx.Err()

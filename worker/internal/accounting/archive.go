@@ -38,7 +38,7 @@ var ErrDropped = errors.New("the journal no longer has these receipts")
 // lastDeletableRecordSeq returns the sequence number up to which journal records may be deleted, because crash
 // recovery, the usage ledger and the receipt archive no longer need them.
 func (a *Accountant) lastDeletableRecordSeq() uint64 {
-	return min(a.checkpointer.lastUnneededSeq(), a.archive.archivedSeq.Load())
+	return min(a.checkpointer.lastDeletableJournalSeq(), a.archive.archivedSeq.Load())
 }
 
 // needsArchiving reports whether the journal records after the sequence number archived, which are not in the

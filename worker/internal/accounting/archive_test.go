@@ -12,9 +12,9 @@ import (
 // The journal deletes a segment only after the archive has its receipts. The archived receipts must be
 // identical to those in the journal.
 func TestJournalFilesAreKeptUntilTheirReceiptsAreArchived(t *testing.T) {
-	cfg := configIn(t.TempDir())
+	cfg := accountantConfigForDir(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
-	f := openWith(t, cfg, accountingtest.NewLedger(t))
+	f := openFixtureWithConfig(t, cfg, accountingtest.NewLedger(t))
 	f.archive.archivedSeq.Store(0)
 	var all, archived [][]byte
 	collect := func(to *[][]byte) func([]byte) error {
@@ -27,7 +27,7 @@ func TestJournalFilesAreKeptUntilTheirReceiptsAreArchived(t *testing.T) {
 		for due := false; !due; {
 			f.runRequests(20)
 			f.mustCheckpoint()
-			f.commitAll()
+			f.commitReceiptsToLedger()
 			select {
 			case <-f.ArchiveDue():
 				due = true
@@ -39,7 +39,7 @@ func TestJournalFilesAreKeptUntilTheirReceiptsAreArchived(t *testing.T) {
 	for range 3 {
 		f.runRequests(20) // the journal keeps growing while the archive lags
 		f.mustCheckpoint()
-		f.commitAll()
+		f.commitReceiptsToLedger()
 	}
 	if f.journal.Oldest() != 1 {
 		t.Fatal("the journal deleted receipts that are not archived")

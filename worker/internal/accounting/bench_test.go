@@ -15,9 +15,9 @@ import (
 func BenchmarkRequest(b *testing.B) {
 	for name, workers := range map[string]int{"sequential": 1, "64 concurrent": 64} {
 		b.Run(name, func(b *testing.B) {
-			cfg := configIn(b.TempDir())
+			cfg := accountantConfigForDir(b.TempDir())
 			cfg.SegmentBytes, cfg.MaxBytes = 4<<20, 1<<40
-			f := openWith(b, cfg, accountingtest.NewLedger(b))
+			f := openFixtureWithConfig(b, cfg, accountingtest.NewLedger(b))
 			var left atomic.Int64
 			left.Store(int64(b.N))
 			start := cpuTime(b)
@@ -26,7 +26,7 @@ func BenchmarkRequest(b *testing.B) {
 			for range workers {
 				all.Go(func() {
 					for left.Add(-1) >= 0 {
-						f.settle(f.admit(newID()), servedResult(7, 8))
+						f.settle(f.admit(newRequestID()), servedResult(7, 8))
 					}
 				})
 			}

@@ -21,7 +21,7 @@ func (a *Accountant) checkpointDue() bool {
 	if a.LastSeq() >= at+recordsPerCheckpoint {
 		return true
 	}
-	firstNeeded, _ := a.journal.SegmentOf(a.intents.oldestSeq(a.LastSeq()))
+	firstNeeded, _ := a.journal.SegmentOf(a.unfinishedAttempts.oldestSeq(a.LastSeq()))
 	freesSegment := firstNeeded > max(oldest, 1)
 	return freesSegment && a.cfg.ReplayBytes > 0 && a.journal.BytesAfter(oldest) > a.cfg.ReplayBytes
 }
@@ -43,7 +43,7 @@ func (a *Accountant) writeCheckpoint(level journal.Durability) error {
 
 	at := a.LastSeq()
 	a.settleMu.Lock()
-	oldest := a.intents.oldestSeq(at + 1)
+	oldest := a.unfinishedAttempts.oldestSeq(at + 1)
 	snapshot := a.limiter.Snapshot()
 	a.settleMu.Unlock()
 
@@ -72,7 +72,7 @@ func (a *Accountant) writeCheckpoint(level journal.Durability) error {
 // appendCheckpointState appends the state that recovery needs in addition to the checkpoint file. If the
 // journal has replicas, that includes the file itself, because a node that takes over does not have it.
 func (a *Accountant) appendCheckpointState(at uint64, file []byte) error {
-	if a.shipper != nil {
+	if a.replicationShipper != nil {
 		if err := a.checkpointer.copyToJournal(a.journal, at, file); err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (a *Accountant) appendCheckpointState(at uint64, file []byte) error {
 // ensureCheckpointReplicated writes a new checkpoint if the journal has replicas but the newest checkpoint
 // exists only as a local file. That happens when a tenant's journal gets its first replica.
 func (a *Accountant) ensureCheckpointReplicated() {
-	if a.shipper == nil || a.journal.LastCheckpoint() == 0 || a.checkpointer.isInJournal(a.journal) {
+	if a.replicationShipper == nil || a.journal.LastCheckpoint() == 0 || a.checkpointer.isInJournal(a.journal) {
 		return
 	}
 	if err := a.writeCheckpoint(journal.Replicated); err != nil {

@@ -25,8 +25,8 @@ import (
 // tokens, is retried or is canceled. Errors are ignored, because callers close or kill the Accountant while requests
 // are running.
 func (a *Accountant) runRequest(ctx context.Context, n int) {
-	id := newID()
-	ticket := queue.Ticket{Key: "key_bot", Resources: a.QueueResources(botScope)}
+	id := newRequestID()
+	ticket := queue.Ticket{Key: "key_bot", Resources: a.QueueResources(testKeyLimitScope)}
 	adm, err := a.Admit(ctx, ticket, func() Plan { return newPlan(id) })
 	if err != nil {
 		return
@@ -66,22 +66,22 @@ func (a *Accountant) generateLoad(stop <-chan struct{}) {
 	running.Wait()
 }
 
-// snapshotFile holds the content of a checkpoint file and the sequence number of the journal record that refers to
+// savedCheckpoint holds the content of a checkpoint file and the sequence number of the journal record that refers to
 // that file.
-type snapshotFile struct {
+type savedCheckpoint struct {
 	markerSeq uint64
 	raw       []byte
 }
 
 // The test saves checkpoints of the limit counters while requests are running. Recovery from each checkpoint must
 // produce the same counters as replaying the whole journal up to the record that refers to that checkpoint.
-func TestCheckpointUnderLoadMatchesJournalReplay(t *testing.T) {
+func TestLimitCountersCheckpointedUnderLoadEqualThoseFromJournalReplay(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	stop := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() { f.generateLoad(stop) })
-	var taken []snapshotFile
-	for range fullOrShort(25, 8) {
+	var taken []savedCheckpoint
+	for range countForTestMode(25, 8) {
 		f.mustCheckpoint()
 		marker := f.journal.LastCheckpoint()
 		files, err := os.ReadDir(f.checkpointer.dir)
@@ -92,7 +92,7 @@ func TestCheckpointUnderLoadMatchesJournalReplay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		taken = append(taken, snapshotFile{marker, raw})
+		taken = append(taken, savedCheckpoint{marker, raw})
 	}
 	close(stop)
 	running.Wait()
@@ -105,7 +105,7 @@ func TestCheckpointUnderLoadMatchesJournalReplay(t *testing.T) {
 			t.Fatalf("checkpoint with marker %d\nfrom scratch:\n%sfrom the checkpoint:\n%s", c.markerSeq, scratch, from)
 		}
 	}
-	if n := len(summarizeJournal(t, f.journal)); n < fullOrShort(50, 8) {
+	if n := len(summarizeJournal(t, f.journal)); n < countForTestMode(50, 8) {
 		t.Errorf("only %d requests ran concurrently with the checkpoints", n)
 	}
 }
@@ -135,11 +135,11 @@ func (f *fixture) countersAfterReplay(end uint64, file []byte) string {
 		f.t.Fatal(err)
 	}
 	openIDs := map[uint64]bool{}
-	for _, open := range found.intents {
+	for _, open := range found.attemptsWithoutReceipt {
 		openIDs[open.reservationID] = true
 		limiter.SettleUncertainID(open.reservationID, 0, 0)
 	}
-	for _, open := range found.betweenAttempts {
+	for _, open := range found.awaitingRetryByRequestID {
 		openIDs[open.reservationID] = true
 		limiter.SettleID(open.reservationID, 0, 0)
 	}
@@ -231,7 +231,7 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			f := openFixture(t, dir, ledger)
 			for range 3 {
-				f.settle(f.admit(newID()), servedResult(1, 2))
+				f.settle(f.admit(newRequestID()), servedResult(1, 2))
 			}
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
@@ -241,9 +241,9 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 		})
 		t.Run(name+" after retention", func(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-			cfg := configIn(dir)
+			cfg := accountantConfigForDir(dir)
 			cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
-			f := openWith(t, cfg, ledger)
+			f := openFixtureWithConfig(t, cfg, ledger)
 			f.fillUntilSegmentDeleted()
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
@@ -257,9 +257,9 @@ func TestDamagedCheckpointFallsBackToFullReplay(t *testing.T) {
 				t.Errorf("Begin without a checkpoint or the start of the journal = %v, want ErrDamaged", err)
 			}
 
-			intact := configIn(whole)
+			intact := accountantConfigForDir(whole)
 			cfg.Dir, cfg.RequestLogDir = intact.Dir, intact.RequestLogDir
-			if again := openWith(t, cfg, ledger); formatCounters(again.limiter.Snapshot()) != formatCounters(f.limiter.Snapshot()) {
+			if again := openFixtureWithConfig(t, cfg, ledger); formatCounters(again.limiter.Snapshot()) != formatCounters(f.limiter.Snapshot()) {
 				t.Error("the intact checkpoint restores different counters")
 			}
 		})
@@ -275,7 +275,7 @@ func (f *fixture) fillUntilSegmentDeleted() {
 			f.runRequests(20)
 		}
 		f.mustCheckpoint()
-		f.commitAll()
+		f.commitReceiptsToLedger()
 	}
 }
 
@@ -314,7 +314,7 @@ func TestAccountantRecoversAfterKillUnderLoad(t *testing.T) {
 		return
 	}
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	for round := range fullOrShort(8, 2) {
+	for round := range countForTestMode(8, 2) {
 		serve, _ := ledger.Begin()
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), childDirEnv+"="+dir, fmt.Sprintf("%s=%d", childEpochEnv, serve.Epoch))
@@ -343,7 +343,7 @@ func TestAccountantRecoversAfterKillUnderLoad(t *testing.T) {
 		}
 	}
 	f := openFixture(t, dir, ledger)
-	f.commitAll()
+	f.commitReceiptsToLedger()
 	var requests uint64
 	for _, r := range ledger.Rows() {
 		requests += uint64(r.Requests)
@@ -355,7 +355,7 @@ func TestAccountantRecoversAfterKillUnderLoad(t *testing.T) {
 
 // runChildProcess serves requests and takes checkpoints in dir until the process is killed.
 func runChildProcess(t *testing.T, dir string) {
-	a := mustOpen(t, configIn(dir))
+	a := mustOpen(t, accountantConfigForDir(dir))
 	var epoch bulkhead.Epoch
 	if _, err := fmt.Sscan(os.Getenv(childEpochEnv), &epoch); err != nil {
 		t.Fatal(err)

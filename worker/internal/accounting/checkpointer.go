@@ -26,10 +26,10 @@ type checkpointer struct {
 	dir  string
 	aead cipher.AEAD
 
-	mu            sync.Mutex
-	checkpointSeq uint64 // sequence number of the last record that the newest checkpoint includes
-	replayFromSeq uint64 // sequence number at which recovery from that checkpoint starts its replay
-	committedSeq  uint64 // sequence number of the last record that is in the usage ledger
+	mu                 sync.Mutex
+	checkpointSeq      uint64 // sequence number of the last record that the newest checkpoint includes
+	replayFromSeq      uint64 // sequence number at which recovery from that checkpoint starts its replay
+	ledgerCommittedSeq uint64 // sequence number of the last record that is in the usage ledger
 }
 
 // A checkpoint's marker is the journal record that refers to a checkpoint file. It holds the sequence numbers of
@@ -151,15 +151,15 @@ func (c *checkpointer) loadNewest(j *journal.Journal) (at, oldest uint64, snapsh
 	return at, oldest, snapshot, nil
 }
 
-// maxRecordPartBytes is the size of the parts into which large data is split for the journal.
-const maxRecordPartBytes = 64 << 10
+// maxJournalDataChunkBytes is the size of the parts into which large data is split for the journal.
+const maxJournalDataChunkBytes = 64 << 10
 
 // copyToJournal appends the content of a checkpoint file to the journal, so that the replicas get it too. at is
 // the checkpoint's sequence number. Each KindCheckpointPart record holds at (8 bytes, big-endian) and the next
 // part of the file. Recovery replays from record at+1 or earlier, so retention keeps the parts as long as the
 // checkpoint is needed.
 func (c *checkpointer) copyToJournal(j *journal.Journal, at uint64, file []byte) error {
-	for part := range slices.Chunk(file, maxRecordPartBytes) {
+	for part := range slices.Chunk(file, maxJournalDataChunkBytes) {
 		_, err := j.Append(journal.KindCheckpointPart, journal.Written, func(dst []byte, _ uint64) []byte {
 			return append(binary.BigEndian.AppendUint64(dst, at), part...)
 		})
@@ -210,11 +210,11 @@ func (c *checkpointer) decrypt(sealed, marker []byte) ([]byte, error) {
 	return snapshot, nil
 }
 
-// setCommitted records that the ledger has committed all records up to seq.
-func (c *checkpointer) setCommitted(seq uint64) {
+// setLedgerCommittedSeq records that the ledger has committed all records up to seq.
+func (c *checkpointer) setLedgerCommittedSeq(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.committedSeq = max(c.committedSeq, seq)
+	c.ledgerCommittedSeq = max(c.ledgerCommittedSeq, seq)
 }
 
 // currentSeqs returns the last record that the newest checkpoint includes, and the first that recovery replays.
@@ -224,39 +224,39 @@ func (c *checkpointer) currentSeqs() (at, oldest uint64) {
 	return c.checkpointSeq, c.replayFromSeq
 }
 
-// lastUnneededSeq returns the sequence number up to which neither crash recovery nor the usage ledger needs the
+// lastDeletableJournalSeq returns the sequence number up to which neither crash recovery nor the usage ledger needs the
 // journal's records.
-func (c *checkpointer) lastUnneededSeq() uint64 {
+func (c *checkpointer) lastDeletableJournalSeq() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.replayFromSeq == 0 {
 		return 0
 	}
-	return min(c.replayFromSeq-1, c.committedSeq)
+	return min(c.replayFromSeq-1, c.ledgerCommittedSeq)
 }
 
-// openIntents tracks the journal records of upstream attempts that have started but have no receipt yet, so that a
+// unfinishedAttemptTracker tracks the journal records of upstream attempts that have started but have no receipt yet, so that a
 // checkpoint knows where recovery must start. add is called under the journal's lock.
-type openIntents struct {
+type unfinishedAttemptTracker struct {
 	mu sync.Mutex
 	// Sequence number of the record that announced the newest attempt, by reservation ID.
 	seqByReservationID map[uint64]uint64
 }
 
-func (o *openIntents) add(reservation, seq uint64) {
+func (o *unfinishedAttemptTracker) add(reservation, seq uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.seqByReservationID[reservation] = seq
 }
 
-func (o *openIntents) remove(reservation uint64) {
+func (o *unfinishedAttemptTracker) remove(reservation uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.seqByReservationID, reservation)
 }
 
 // oldestSeq returns the lowest journal sequence number of any unfinished attempt, but at most upperBound.
-func (o *openIntents) oldestSeq(upperBound uint64) uint64 {
+func (o *unfinishedAttemptTracker) oldestSeq(upperBound uint64) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	oldest := upperBound

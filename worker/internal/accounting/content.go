@@ -23,22 +23,22 @@ type Content struct {
 // MaxContentSize is the maximum size of each text of a Content, in bytes.
 const MaxContentSize = 64 << 10
 
-// hasSpaceForContent reports whether size more bytes of prompts and responses may be logged. They may fill at most
+// hasSpaceToLogPromptAndResponse reports whether size more bytes of prompts and responses may be logged. They may fill at most
 // a quarter of the journal's disk quota. They are also dropped if the ledger or the archive is so far behind that
 // the journal may need the space for receipts.
-func (a *Accountant) hasSpaceForContent(size int64) bool {
-	indexed, seq := a.indexer.contentSize()
+func (a *Accountant) hasSpaceToLogPromptAndResponse(size int64) bool {
+	indexed, seq := a.requestLogIndexer.contentSize()
 	// Upper bound of the logged bytes that the request log has not counted yet.
 	unindexed := min(a.journal.BytesAfter(seq), a.loggedContentBytes.Load())
 	quota := a.journal.Quota()
 	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDeletableRecordSeq()) <= quota/8*5
 }
 
-// logContent appends the prompt and response of a request to the journal, ahead of its receipt. It returns the
+// logPromptAndResponse appends the prompt and response of a request to the journal, ahead of its receipt. It returns the
 // sequence number of the prompt's record, or 0 if they could not be logged.
-func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first uint64) {
+func (a *Accountant) logPromptAndResponse(request bulkhead.RequestID, c *Content) (first uint64) {
 	size := int64(len(c.Prompt) + len(c.Response))
-	if !a.hasSpaceForContent(size) {
+	if !a.hasSpaceToLogPromptAndResponse(size) {
 		return 0
 	}
 	a.loggedContentBytes.Add(size)
@@ -62,15 +62,15 @@ func (a *Accountant) logContent(request bulkhead.RequestID, c *Content) (first u
 type logQueryPostProcessor struct {
 	accountant     *Accountant
 	now            time.Time
-	grep           string // see requestlog.Filter.Grep
+	searchPhrase   string // see requestlog.Filter.Grep
 	includeContent bool   // attach the logged prompt and response to each result
 	// Prompts and responses of the journal segment that was read last.
 	contentByRequest map[bulkhead.RequestID]*Content
 }
 
-// refine implements requestlog.Filter.Refine. It omits a record that has expired or whose texts lack
+// filterAndAttachContent implements requestlog.Filter.Refine. It omits a record that has expired or whose texts lack
 // the search phrase.
-func (q *logQueryPostProcessor) refine(r *receipt.Receipt, line []byte) ([]byte, error) {
+func (q *logQueryPostProcessor) filterAndAttachContent(r *receipt.Receipt, line []byte) ([]byte, error) {
 	retention := q.accountant.retention.Load().lookup(r)
 	age := q.now.Sub(time.UnixMilli(r.SettledAt))
 	if age >= retention.Log {
@@ -78,14 +78,14 @@ func (q *logQueryPostProcessor) refine(r *receipt.Receipt, line []byte) ([]byte,
 	}
 
 	var c *Content
-	if age < retention.Content && (q.includeContent || q.grep != "") {
+	if age < retention.Content && (q.includeContent || q.searchPhrase != "") {
 		var err error
 		if c, err = q.readContent(r, line); err != nil {
 			return nil, err
 		}
 	}
 
-	if q.grep != "" && (c == nil || !c.contains(q.grep)) {
+	if q.searchPhrase != "" && (c == nil || !c.contains(q.searchPhrase)) {
 		return nil, nil
 	}
 	if c == nil || !q.includeContent {
@@ -105,7 +105,7 @@ func (c *Content) contains(phrase string) bool {
 // is the request's entry in the request log, and r its receipt. A journal segment can only be read from its start,
 // and a query goes from newest to oldest, so readContent caches all texts that it passes.
 func (q *logQueryPostProcessor) readContent(r *receipt.Receipt, line []byte) (*Content, error) {
-	first, _ := q.accountant.journal.SegmentOf(contentSeqOf(line))
+	first, _ := q.accountant.journal.SegmentOf(loggedPromptSeqOf(line))
 	if first == 0 {
 		return nil, nil
 	}
@@ -132,9 +132,9 @@ func (q *logQueryPostProcessor) readContent(r *receipt.Receipt, line []byte) (*C
 	return q.contentByRequest[r.Request], nil
 }
 
-// contentSeqOf returns the journal sequence number of a request's logged prompt (receipt.Details.ContentSeq), given
+// loggedPromptSeqOf returns the journal sequence number of a request's logged prompt (receipt.Details.ContentSeq), given
 // the request's JSON-encoded details or its request log entry.
-func contentSeqOf(details []byte) uint64 {
+func loggedPromptSeqOf(details []byte) uint64 {
 	var f struct{ Content uint64 }
 	_ = json.Unmarshal(details, &f) // fails only if details is empty
 	return f.Content

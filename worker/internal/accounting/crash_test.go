@@ -28,14 +28,14 @@ func (f *fixture) settle(adm *Admission, r Result) {
 // nextAttempt fails the current attempt of adm and starts another one. charged states whether the
 // provider may have charged for the failed attempt.
 func (f *fixture) nextAttempt(adm *Admission, charged bool) error {
-	p := newPlan(adm.current.Request)
+	p := newPlan(adm.currentAttempt.Request)
 	p.Attempt.Provider = "spare"
 	return adm.NextAttempt(timeoutContext(f.t), p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: charged})
 }
 
 // remainingTokens returns the number of tokens that the limits still allow.
 func (f *fixture) remainingTokens() int64 {
-	req := newPlan(newID()).Limits
+	req := newPlan(newRequestID()).Limits
 	req.InputTokens = 0
 	req.OutputTokens = 1 << 20
 	req.MinOutput = 1
@@ -64,11 +64,11 @@ func TestRetryReservesTokensAgainIfProviderMayHaveChargedForFailedAttempt(t *tes
 		for _, checkpoint := range []bool{false, true} {
 			t.Run(fmt.Sprint(c.name, ", checkpoint ", checkpoint), func(t *testing.T) {
 				dir, one := t.TempDir(), int64(1)
-				cfg := configIn(dir)
+				cfg := accountantConfigForDir(dir)
 				cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Concurrency: &one, Daily: &manifest.Window{Tokens: &c.ceiling}})
 				ledger := accountingtest.NewLedger(t)
-				f := openWith(t, cfg, ledger)
-				adm := f.admit(newID())
+				f := openFixtureWithConfig(t, cfg, ledger)
+				adm := f.admit(newRequestID())
 				var wantErr error
 				if c.ceiling < 60 {
 					wantErr = ErrLimitExceeded
@@ -80,7 +80,7 @@ func TestRetryReservesTokensAgainIfProviderMayHaveChargedForFailedAttempt(t *tes
 				if checkpoint {
 					f.mustCheckpoint()
 				}
-				v := f.limiter.Reserve(newPlan(newID()).Limits)
+				v := f.limiter.Reserve(newPlan(newRequestID()).Limits)
 				if blocked := v.Refusal != nil || v.Wait.BlocksAll; v.Reservation != nil || !blocked {
 					t.Error("a second request was not blocked by the concurrency limit of 1")
 				}
@@ -97,13 +97,13 @@ func TestRetryReservesTokensAgainIfProviderMayHaveChargedForFailedAttempt(t *tes
 				if err := f.journal.Sync(timeoutContext(t)); err != nil {
 					t.Fatal(err)
 				}
-				again := configIn(copyFilesAsAfterCrash(t, dir))
+				again := accountantConfigForDir(copyFilesAsAfterCrash(t, dir))
 				again.TenantConfig = cfg.TenantConfig
-				f = openWith(t, again, ledger)
+				f = openFixtureWithConfig(t, again, ledger)
 				if got := c.ceiling - f.remainingTokens(); got != c.afterward {
 					t.Errorf("%d tokens count after a crash, want %d", got, c.afterward)
 				}
-				f.commitAll()
+				f.commitReceiptsToLedger()
 				requests := int64(0)
 				for _, row := range ledger.Rows() { // there is one row per provider
 					requests += row.Requests
@@ -116,9 +116,9 @@ func TestRetryReservesTokensAgainIfProviderMayHaveChargedForFailedAttempt(t *tes
 	}
 }
 
-// checkpointVariants returns the variants of a crash test: whether it takes a checkpoint before the step under
+// checkpointTimingVariants returns the variants of a crash test: whether it takes a checkpoint before the step under
 // test, after it, at both times or never.
-func checkpointVariants() []string {
+func checkpointTimingVariants() []string {
 	if testing.Short() {
 		return []string{"never", "after"}
 	}
@@ -127,7 +127,7 @@ func checkpointVariants() []string {
 
 // The test simulates a crash after each step of a request, with and without checkpoints around the step,
 // and checks the outcome that recovery records.
-func TestAccountantRecoversAfterCrashAtEachStep(t *testing.T) {
+func TestUsageAccountingRecoversAfterCrashAtEachStepOfRequest(t *testing.T) {
 	const unknown, between = "failed/outcome_unknown/true", "failed/upstream_error/false"
 	next := func(f *fixture, adm *Admission) {
 		if err := f.nextAttempt(adm, false); err != nil {
@@ -140,55 +140,55 @@ func TestAccountantRecoversAfterCrashAtEachStep(t *testing.T) {
 		want string
 	}{
 		{"reserved, no intent yet", func(f *fixture) {
-			if v := f.limiter.Reserve(newPlan(newID()).Limits); v.Reservation == nil {
+			if v := f.limiter.Reserve(newPlan(newRequestID()).Limits); v.Reservation == nil {
 				f.t.Fatal("not reserved")
 			}
 		}, ""},
-		{"intent written", func(f *fixture) { f.admit(newID()) }, unknown},
+		{"intent written", func(f *fixture) { f.admit(newRequestID()) }, unknown},
 		{"extended", func(f *fixture) {
-			if adm := f.admit(newID()); !adm.TryExtend(1000) {
+			if adm := f.admit(newRequestID()); !adm.TryExtend(1000) {
 				f.t.Fatal("not extended")
 			}
 		}, unknown},
 		{"between two attempts", func(f *fixture) {
-			adm := f.admit(newID())
+			adm := f.admit(newRequestID())
 			r := adm.buildReceipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502})
 			if _, err := f.appendReceipt(journal.KindSettle, journal.Written, r, nil); err != nil {
 				f.t.Fatal(err)
 			}
 		}, between},
 		{"between two attempts, the first charged", func(f *fixture) {
-			r := f.admit(newID()).buildReceipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: true})
+			r := f.admit(newRequestID()).buildReceipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: true})
 			if _, err := f.appendReceipt(journal.KindUnknown, journal.Written, r, nil); err != nil {
 				f.t.Fatal(err)
 			}
 		}, between},
-		{"second attempt", func(f *fixture) { next(f, f.admit(newID())) }, unknown},
-		{"settled", func(f *fixture) { f.settle(f.admit(newID()), servedResult(7, 8)) }, "served//false"},
+		{"second attempt", func(f *fixture) { next(f, f.admit(newRequestID())) }, unknown},
+		{"settled", func(f *fixture) { f.settle(f.admit(newRequestID()), servedResult(7, 8)) }, "served//false"},
 		{"settled after two attempts", func(f *fixture) {
-			adm := f.admit(newID())
+			adm := f.admit(newRequestID())
 			next(f, adm)
 			f.settle(adm, servedResult(7, 8))
 		}, "served//false"},
 		{"settled unknown after an extension", func(f *fixture) {
-			adm := f.admit(newID())
+			adm := f.admit(newRequestID())
 			adm.TryExtend(1000)
 			f.settle(adm, Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Unknown: true})
 		}, "cancelled/client_disconnected/true"},
 		{"refused", func(f *fixture) {
-			rec := newAttempt(newID()).Receipt
+			rec := newAttempt(newRequestID()).Receipt
 			rec.Status, rec.Code = 429, "queue_full"
 			if err := f.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
 				f.t.Fatal(err)
 			}
 		}, "refused_limit/queue_full/false"},
 	} {
-		for _, when := range checkpointVariants() {
+		for _, when := range checkpointTimingVariants() {
 			t.Run(c.name+" checkpoint "+when, func(t *testing.T) {
 				t.Parallel()
 				dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 				f := openFixture(t, dir, ledger)
-				f.settle(f.admit(newID()), servedResult(1, 2))
+				f.settle(f.admit(newRequestID()), servedResult(1, 2))
 				if when == "before" || when == "both" {
 					f.mustCheckpoint()
 				}
@@ -225,7 +225,7 @@ func (f *fixture) mustCheckpoint() {
 func TestCrashBetweenRetriesYieldsOneFinalReceiptAcrossRestarts(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
-	adm := f.admit(newID())
+	adm := f.admit(newRequestID())
 	r := adm.buildReceipt(Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502})
 	if _, err := f.appendReceipt(journal.KindSettle, journal.Synced, r, nil); err != nil {
 		t.Fatal(err)
@@ -236,7 +236,7 @@ func TestCrashBetweenRetriesYieldsOneFinalReceiptAcrossRestarts(t *testing.T) {
 	for range 3 {
 		dir = copyFilesAsAfterCrash(t, dir)
 		f = openFixture(t, dir, ledger) // never closed before the copy, so there is no checkpoint
-		q := f.checkConsistency()[string(adm.current.Request)]
+		q := f.checkConsistency()[string(adm.currentAttempt.Request)]
 		if q == nil || q.finalReceipts != 1 || q.lastReceipt.Attempt != 1 {
 			t.Fatalf("the request ended as %+v", q)
 		}
@@ -247,9 +247,9 @@ func TestCrashBetweenRetriesYieldsOneFinalReceiptAcrossRestarts(t *testing.T) {
 func TestFailedStartupRecoveryWritesNoCheckpoint(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
-	f.admit(newID())
+	f.admit(newRequestID())
 	image := copyFilesAsAfterCrash(t, dir)
-	a := mustOpen(t, configIn(image))
+	a := mustOpen(t, accountantConfigForDir(image))
 	stale := Epoch{Number: f.epoch, Frontier: encodedEmptyMerkleTree(t)}
 	if err := a.Begin(stale); err == nil {
 		t.Fatal("Begin accepted a stale epoch")

@@ -17,10 +17,10 @@ import (
 func TestRequestDiagnosticsReachRequestLogButNotBillingLedger(t *testing.T) {
 	t.Parallel()
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	f := openWith(t, configWithRequestLog(dir), ledger)
+	f := openFixtureWithConfig(t, configWithRequestLog(dir), ledger)
 	want := map[bulkhead.RequestID]receipt.Details{}
 	newRequest := func(i int) (bulkhead.RequestID, receipt.Details) {
-		id := newID()
+		id := newRequestID()
 		want[id] = receipt.Details{Client: "192.0.2.77", Retry: i, ReplayOf: id, Overrun: i > 1}
 		return id, want[id]
 	}
@@ -34,7 +34,7 @@ func TestRequestDiagnosticsReachRequestLogButNotBillingLedger(t *testing.T) {
 		id, details := newRequest(i + 2)
 		plan := newPlan(id)
 		plan.Attempt.Details = details
-		adm, err := f.Admit(timeoutContext(t), f.ticket(), func() Plan { return plan })
+		adm, err := f.Admit(timeoutContext(t), f.newQueueTicket(), func() Plan { return plan })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,7 +42,7 @@ func TestRequestDiagnosticsReachRequestLogButNotBillingLedger(t *testing.T) {
 			f.settle(adm, servedResult(7, 8))
 		}
 	}
-	f = openWith(t, configWithRequestLog(copyFilesAsAfterCrash(t, dir)), ledger)
+	f = openFixtureWithConfig(t, configWithRequestLog(copyFilesAsAfterCrash(t, dir)), ledger)
 	err := f.Query(timeoutContext(t), requestlog.Filter{}, func(raw []byte) error {
 		var r receipt.Record
 		if err := json.Unmarshal(raw, &r); err != nil {
@@ -57,12 +57,12 @@ func TestRequestDiagnosticsReachRequestLogButNotBillingLedger(t *testing.T) {
 	if err != nil || len(want) != 0 {
 		t.Errorf("%v; not in the log: %v", err, want)
 	}
-	batch, err := f.NextBatch(f.key, false)
+	batch, err := f.NextBatch(f.batchSigningKey, false)
 	if err != nil || !bytes.Contains(batch, []byte("key_bot")) {
 		t.Errorf("NextBatch = %q, %v; want a batch with the key's usage", batch, err)
 	}
 	if bytes.Contains(batch, []byte(id)) || bytes.Contains(batch, []byte("192.0.2.77")) {
 		t.Errorf("the batch contains a request ID or client address:\n%s", batch)
 	}
-	f.commitAll()
+	f.commitReceiptsToLedger()
 }

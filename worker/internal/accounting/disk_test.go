@@ -15,16 +15,16 @@ import (
 
 // Once the journal has reached its disk quota, new requests are refused, but running requests can still write their
 // receipts.
-func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
-	cfg := configIn(t.TempDir())
+func TestFullJournalRefusesNewRequestsButRecordsUsageOfRunningOnes(t *testing.T) {
+	cfg := accountantConfigForDir(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 512<<10
-	f := openWith(t, cfg, accountingtest.NewLedger(t))
+	f := openFixtureWithConfig(t, cfg, accountingtest.NewLedger(t))
 	var running []*Admission
 	var err error
 	refused := 0
 	for range 10_000 {
 		var adm *Admission
-		adm, err = f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
+		adm, err = f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newRequestID()) })
 		if err != nil {
 			break
 		}
@@ -38,7 +38,7 @@ func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 	// Receipts of refused requests use up the disk space that is not reserved for running requests. After that, even
 	// recording a refusal fails.
 	for {
-		rec := newAttempt(newID()).Receipt
+		rec := newAttempt(newRequestID()).Receipt
 		rec.Status = 400
 		err = f.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedPolicy)
 		if err != nil {
@@ -52,7 +52,7 @@ func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 	if running[0].TryExtend(1 << 20) {
 		t.Error("an extension that cannot be recorded was granted")
 	}
-	retry := Plan{Attempt: newAttempt(running[0].current.Request)}
+	retry := Plan{Attempt: newAttempt(running[0].currentAttempt.Request)}
 	failed := Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}
 	if err := running[0].NextAttempt(timeoutContext(t), retry, failed); !errors.Is(err, ErrLowSpace) {
 		t.Errorf("another attempt beyond the quota: %v", err)
@@ -74,10 +74,10 @@ func TestFullJournalRefusesRequestsButSettlesRunningOnes(t *testing.T) {
 // the running request as an unknown outcome.
 func TestFailedDiskSyncMakesAllLaterAccountingFail(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	cfg, disk := configIn(dir), accountingtest.NewDisk()
+	cfg, disk := accountantConfigForDir(dir), accountingtest.NewDisk()
 	cfg.FS = disk
-	f := openWith(t, cfg, ledger)
-	adm := f.admit(newID())
+	f := openFixtureWithConfig(t, cfg, ledger)
+	adm := f.admit(newRequestID())
 	image := copyFilesAsAfterCrash(t, dir)
 	disk.FailSyncs()
 	if _, err := adm.Settle(timeoutContext(t), servedResult(1, 1)); !errors.Is(err, ErrPoisoned) {
@@ -88,11 +88,11 @@ func TestFailedDiskSyncMakesAllLaterAccountingFail(t *testing.T) {
 	default:
 		t.Error("the Poisoned channel is not closed")
 	}
-	_, err := f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
+	_, err := f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newRequestID()) })
 	if !errors.Is(err, ErrPoisoned) || bulkhead.AsError(err).Code != ErrJournalUnavailable.Code {
 		t.Errorf("admitted on a broken disk: %v", err)
 	}
-	if _, err := f.NextBatch(f.key, false); err == nil {
+	if _, err := f.NextBatch(f.batchSigningKey, false); err == nil {
 		t.Error("NextBatch succeeded on a broken disk")
 	}
 	if err := f.Close(); err == nil {
@@ -106,15 +106,15 @@ func TestFailedDiskSyncMakesAllLaterAccountingFail(t *testing.T) {
 // Admit returns only after the journal record that announces the upstream attempt is synced to disk. If the client
 // disconnects during that wait, the request costs nothing.
 func TestRequestIsAdmittedOnlyAfterItsJournalRecordIsSynced(t *testing.T) {
-	cfg, disk := configIn(t.TempDir()), accountingtest.NewDisk()
+	cfg, disk := accountantConfigForDir(t.TempDir()), accountingtest.NewDisk()
 	cfg.FS = disk
-	f := openWith(t, cfg, accountingtest.NewLedger(t))
+	f := openFixtureWithConfig(t, cfg, accountingtest.NewLedger(t))
 	stalled, release := disk.StallSyncs()
 	defer release()
 	ctx, disconnect := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		_, err := f.Admit(ctx, queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
+		_, err := f.Admit(ctx, queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newRequestID()) })
 		done <- err
 	}()
 	<-stalled
@@ -134,21 +134,21 @@ func TestRequestIsAdmittedOnlyAfterItsJournalRecordIsSynced(t *testing.T) {
 	}
 }
 
-func TestSettlingARequestTwiceFails(t *testing.T) {
+func TestRecordingFinalUsageOfRequestTwiceFails(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
-	adm := f.admit(newID())
+	adm := f.admit(newRequestID())
 	f.settle(adm, servedResult(1, 2))
 	if _, err := adm.Settle(timeoutContext(t), servedResult(5, 5)); err == nil {
 		t.Error("settled twice")
 	}
-	if q := f.checkConsistency()[string(adm.current.Request)]; q == nil || q.tokens != 3 {
+	if q := f.checkConsistency()[string(adm.currentAttempt.Request)]; q == nil || q.tokens != 3 {
 		t.Errorf("journal has %+v, want 3 tokens", q)
 	}
 }
 
 // The bill and the limits count the usage that the provider reports, even beyond the amount reserved for the request,
 // also after a restart. Only implausible token counts are discarded.
-func TestReportedUsageIsChargedInFull(t *testing.T) {
+func TestProviderReportedUsageIsChargedEvenBeyondReservedTokens(t *testing.T) {
 	type u = bulkhead.Usage
 	const limit = 1000
 	for _, c := range []struct {
@@ -173,23 +173,23 @@ func TestReportedUsageIsChargedInFull(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			dailyTokens := int64(limit)
-			cfg := configIn(dir)
+			cfg := accountantConfigForDir(dir)
 			cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &dailyTokens}})
-			f := openWith(t, cfg, ledger)
-			adm := f.admit(newID())
+			f := openFixtureWithConfig(t, cfg, ledger)
+			adm := f.admit(newRequestID())
 			f.settle(adm, Result{Outcome: c.outcome, Status: 200, Usage: &c.report, Estimated: c.estimated})
 			if got := f.remainingTokens(); got != limit-c.counted {
 				t.Errorf("the limit leaves %d tokens, want %d", got, limit-c.counted)
 			}
-			r := f.checkConsistency()[string(adm.current.Request)].lastReceipt
-			wantSuspect, wantCost := c.want != c.report, adm.current.Prices[0].Cost(c.want)
+			r := f.checkConsistency()[string(adm.currentAttempt.Request)].lastReceipt
+			wantSuspect, wantCost := c.want != c.report, adm.currentAttempt.Prices[0].Cost(c.want)
 			if r.Usage != c.want || r.Suspect != wantSuspect || r.Estimated != c.estimated || r.Cost != wantCost {
 				t.Errorf("receipt has usage %+v, suspect %v, cost %d; want usage %+v", r.Usage, r.Suspect, r.Cost, c.want)
 			}
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if got := openWith(t, cfg, ledger).remainingTokens(); got != limit-c.counted {
+			if got := openFixtureWithConfig(t, cfg, ledger).remainingTokens(); got != limit-c.counted {
 				t.Errorf("after a restart the limit leaves %d tokens, want %d", got, limit-c.counted)
 			}
 		})
@@ -201,7 +201,7 @@ func TestQueuedRequestCountsAgainstLimitsAtAdmissionTime(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	adm, err := f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan {
-		p := newPlan(newID())
+		p := newPlan(newRequestID())
 		p.Attempt.Started = p.Attempt.Started.Add(-2 * time.Minute)
 		p.Attempt.StartedAt = p.Attempt.Started.UnixMilli()
 		return p
@@ -210,7 +210,7 @@ func TestQueuedRequestCountsAgainstLimitsAtAdmissionTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.settle(adm, servedResult(1, 2))
-	f.settle(f.admit(newID()), servedResult(1, 2))
+	f.settle(f.admit(newRequestID()), servedResult(1, 2))
 	want := formatCounters(f.limiter.Snapshot())
 	if got := formatCounters(openFixture(t, copyFilesAsAfterCrash(t, dir), ledger).limiter.Snapshot()); got != want {
 		t.Errorf("after a restart:\n%swant\n%s", got, want)

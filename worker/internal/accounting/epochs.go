@@ -16,16 +16,16 @@ import (
 //
 // If the journal has replicas, each checkpoint saves the history in a KindEpochHistory record. It has two
 // uvarints per epoch: the difference from the previous epoch, and epochSpan.lastAccountedSeq.
-type epochHistory []epochSpan
+type epochHistory []epochHistoryEntry
 
-// epochSpan is the entry of one epoch in an epochHistory.
-type epochSpan struct {
+// epochHistoryEntry is the entry of one epoch in an epochHistory.
+type epochHistoryEntry struct {
 	epoch            bulkhead.Epoch
 	lastAccountedSeq uint64 // last counted journal record of the epoch (sequence number); 0 for the current epoch
 }
 
-// maxEpochSpans is the number of epochs that an epochHistory keeps. More might not fit into one record.
-const maxEpochSpans = 4096
+// maxEpochHistoryEntries is the number of epochs that an epochHistory keeps. More might not fit into one record.
+const maxEpochHistoryEntries = 4096
 
 // begin adds the epoch e, which starts with the journal record first, unless h already has it or a later one.
 func (h *epochHistory) begin(e bulkhead.Epoch, first uint64) {
@@ -36,12 +36,12 @@ func (h *epochHistory) begin(e bulkhead.Epoch, first uint64) {
 		}
 		newest.lastAccountedSeq = max(newest.lastAccountedSeq, first-1)
 	}
-	*h = append((*h)[max(0, len(*h)-maxEpochSpans+1):], epochSpan{epoch: e})
+	*h = append((*h)[max(0, len(*h)-maxEpochHistoryEntries+1):], epochHistoryEntry{epoch: e})
 }
 
 // find returns the entry of the epoch e, or nil if the journal has no record of e or e is too old.
-func (h epochHistory) find(e bulkhead.Epoch) *epochSpan {
-	i, found := slices.BinarySearchFunc(h, e, func(s epochSpan, e bulkhead.Epoch) int { return cmp.Compare(s.epoch, e) })
+func (h epochHistory) find(e bulkhead.Epoch) *epochHistoryEntry {
+	i, found := slices.BinarySearchFunc(h, e, func(s epochHistoryEntry, e bulkhead.Epoch) int { return cmp.Compare(s.epoch, e) })
 	if !found {
 		return nil
 	}
@@ -83,14 +83,14 @@ func (h epochHistory) appendTo(dst []byte) []byte {
 }
 
 func decodeEpochHistory(b []byte) (h epochHistory) {
-	var s epochSpan
+	var s epochHistoryEntry
 	for len(b) > 0 {
 		since, n := binary.Uvarint(b)
 		last, m := binary.Uvarint(b[max(n, 0):])
 		if n <= 0 || m <= 0 {
 			return h
 		}
-		s = epochSpan{s.epoch + bulkhead.Epoch(since), last}
+		s = epochHistoryEntry{s.epoch + bulkhead.Epoch(since), last}
 		h, b = append(h, s), b[n+m:]
 	}
 	return h

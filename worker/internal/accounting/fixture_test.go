@@ -25,11 +25,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// botScope is the project, environment and service account of the API key key_bot in accountingtest.TenantConfig.
-var botScope = limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}
+// testKeyLimitScope is the project, environment and service account of the API key key_bot in accountingtest.TenantConfig.
+var testKeyLimitScope = limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}
 
-// fullOrShort returns full, or short if the tests run with -short.
-func fullOrShort(full, short int) int {
+// countForTestMode returns full, or short if the tests run with -short.
+func countForTestMode(full, short int) int {
 	if testing.Short() {
 		return short
 	}
@@ -42,9 +42,9 @@ func generousLimits() *manifest.Limits {
 	return &manifest.Limits{Daily: &manifest.Window{Tokens: &many}}
 }
 
-// configIn returns the configuration of an Accountant that keeps its files in dir. With -short, it has no
+// accountantConfigForDir returns the configuration of an Accountant that keeps its files in dir. With -short, it has no
 // request log, because opening one takes longer than most tests.
-func configIn(dir string) Config {
+func accountantConfigForDir(dir string) Config {
 	cfg := configWithRequestLog(dir)
 	if testing.Short() {
 		cfg.RequestLogDir = ""
@@ -52,7 +52,7 @@ func configIn(dir string) Config {
 	return cfg
 }
 
-// configWithRequestLog is like configIn, but always enables the request log.
+// configWithRequestLog is like accountantConfigForDir, but always enables the request log.
 func configWithRequestLog(dir string) Config {
 	key := make([]byte, 32)
 	key[0] = 1
@@ -65,9 +65,9 @@ func configWithRequestLog(dir string) Config {
 // fixture is an Accountant together with its ledger and the key that signs its batches.
 type fixture struct {
 	*Accountant
-	t      testing.TB
-	ledger *accountingtest.Ledger
-	key    ed25519.PrivateKey
+	t               testing.TB
+	ledger          *accountingtest.Ledger
+	batchSigningKey ed25519.PrivateKey
 }
 
 // epochOf converts the supervisor's Serve message to the argument of Accountant.Begin.
@@ -84,16 +84,16 @@ func mustOpen(t testing.TB, cfg Config) *Accountant {
 		t.Fatal(err)
 	}
 	if cfg.RequestLogDir == "" {
-		if err := a.indexer.close(); err != nil {
+		if err := a.requestLogIndexer.close(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return a
 }
 
-// openWith opens an Accountant and begins a new epoch in the ledger. The Accountant is closed when the test
+// openFixtureWithConfig opens an Accountant and begins a new epoch in the ledger. The Accountant is closed when the test
 // ends.
-func openWith(t testing.TB, cfg Config, ledger *accountingtest.Ledger) *fixture {
+func openFixtureWithConfig(t testing.TB, cfg Config, ledger *accountingtest.Ledger) *fixture {
 	t.Helper()
 	a := mustOpen(t, cfg)
 	t.Cleanup(func() { a.Close() })
@@ -102,20 +102,20 @@ func openWith(t testing.TB, cfg Config, ledger *accountingtest.Ledger) *fixture 
 		t.Fatal(err)
 	}
 	a.archive.archivedSeq.Store(math.MaxUint64) // treat all receipts as archived
-	return &fixture{Accountant: a, t: t, ledger: ledger, key: key}
+	return &fixture{Accountant: a, t: t, ledger: ledger, batchSigningKey: key}
 }
 
-// openFixture is like openWith, with the default configuration for dir.
+// openFixture is like openFixtureWithConfig, with the default configuration for dir.
 func openFixture(t testing.TB, dir string, ledger *accountingtest.Ledger) *fixture {
 	t.Helper()
-	return openWith(t, configIn(dir), ledger)
+	return openFixtureWithConfig(t, accountantConfigForDir(dir), ledger)
 }
 
-// commitAll commits all pending receipts to the ledger.
-func (f *fixture) commitAll() {
+// commitReceiptsToLedger commits all pending receipts to the ledger.
+func (f *fixture) commitReceiptsToLedger() {
 	f.t.Helper()
 	for {
-		raw, err := f.NextBatch(f.key, false)
+		raw, err := f.NextBatch(f.batchSigningKey, false)
 		if err != nil {
 			f.t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func newPlan(id bulkhead.RequestID) Plan {
 	}}
 }
 
-func newID() bulkhead.RequestID { return bulkhead.NewRequestID(time.Now()) }
+func newRequestID() bulkhead.RequestID { return bulkhead.NewRequestID(time.Now()) }
 
 // timeoutContext returns a context that ends after 30 seconds, or when the test ends.
 func timeoutContext(t testing.TB) context.Context {
@@ -161,13 +161,13 @@ func timeoutContext(t testing.TB) context.Context {
 	return ctx
 }
 
-func (f *fixture) ticket() queue.Ticket {
-	return queue.Ticket{Key: "key_bot", Resources: f.QueueResources(botScope)}
+func (f *fixture) newQueueTicket() queue.Ticket {
+	return queue.Ticket{Key: "key_bot", Resources: f.QueueResources(testKeyLimitScope)}
 }
 
 func (f *fixture) admit(id bulkhead.RequestID) *Admission {
 	f.t.Helper()
-	adm, err := f.Admit(timeoutContext(f.t), f.ticket(), func() Plan { return newPlan(id) })
+	adm, err := f.Admit(timeoutContext(f.t), f.newQueueTicket(), func() Plan { return newPlan(id) })
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -85,7 +85,7 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 	}
 
 	unwritten := len(data)
-	for part := range slices.Chunk(data, maxRecordPartBytes) {
+	for part := range slices.Chunk(data, maxJournalDataChunkBytes) {
 		chunk := idempotency.Chunk{Key: record.Key.ID, Remaining: unwritten - len(part), Data: part}
 		_, err := a.journal.Append(journal.KindStoredResponse, journal.Written, func(dst []byte, seq uint64) []byte {
 			a.idempotencyKeys.AddChunk(seq, chunk)
@@ -105,7 +105,7 @@ func (a *Accountant) storeResponse(record *idempotency.Record, response *idempot
 
 // writeIdempotencyRecords appends the current state of the given idempotency keys to the journal.
 func (a *Accountant) writeIdempotencyRecords(records ...*idempotency.Record) error {
-	for batch := range slices.Chunk(records, maxRecordPartBytes/idempotency.RecordSize) {
+	for batch := range slices.Chunk(records, maxJournalDataChunkBytes/idempotency.RecordSize) {
 		_, err := a.journal.Append(journal.KindIdempotency, journal.Written, func(dst []byte, _ uint64) []byte {
 			return a.idempotencyKeys.AppendRecords(dst, batch)
 		})

@@ -24,7 +24,7 @@ func idempotencyKey(n int) idempotency.Key {
 // claimIdempotencyKey claims the idempotency key n for a new request. It fails the test if the key is in use.
 func (f *fixture) claimIdempotencyKey(n int) *idempotency.Record {
 	f.t.Helper()
-	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newID())
+	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newRequestID())
 	if c == nil {
 		f.t.Fatalf("key is in use: %v, %v", a, err)
 	}
@@ -49,7 +49,7 @@ func (f *fixture) admitIdempotentRequest(c *idempotency.Record) *Admission {
 // "replayed" if it gets the stored response, which must equal want, and otherwise the error code.
 func (f *fixture) retryIdempotent(n int, want *idempotency.Response) string {
 	f.t.Helper()
-	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newID())
+	c, a, err := f.ClaimIdempotencyKey(timeoutContext(f.t), idempotencyKey(n), newRequestID())
 	var clientErr *bulkhead.Error
 	switch {
 	case errors.As(err, &clientErr):
@@ -78,8 +78,8 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 	withResponse := servedResult(3, 4)
 	withResponse.Response = response
 	next := func(f *fixture, adm *Admission) {
-		rec := newAttempt(adm.current.Request)
-		rec.Idempotency = adm.current.Idempotency
+		rec := newAttempt(adm.currentAttempt.Request)
+		rec.Idempotency = adm.currentAttempt.Idempotency
 		if err := adm.NextAttempt(timeoutContext(f.t), Plan{Attempt: rec}, failed); err != nil {
 			f.t.Fatal(err)
 		}
@@ -132,7 +132,7 @@ func TestIdempotencyKeysSurviveCrashAtEachStep(t *testing.T) {
 			}
 		}, free},
 	}
-	for _, when := range checkpointVariants() {
+	for _, when := range checkpointTimingVariants() {
 		t.Run("checkpoint "+when, func(t *testing.T) {
 			t.Parallel()
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
@@ -261,13 +261,13 @@ func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 		if _, err := adm.Settle(t.Context(), r); ClientError(err).Code != ErrReplicationTimeout.Code {
 			t.Fatalf("Settle without acknowledgments = %v, want a replication timeout", err)
 		}
-		rec := newAttempt(newID()).Receipt
+		rec := newAttempt(newRequestID()).Receipt
 		rec.Status = 200
 		if got, err := f.retryIdempotent(1, response), f.RecordReplay(t.Context(), rec, receipt.Details{}); got != "replayed" || !IsSettled(err) {
 			t.Errorf("without acknowledgments, the retry is %s and RecordReplay = %v; want replayed and a settled error", got, err)
 		}
 		replica.ResumeAcks()
-		rec.Request = newID()
+		rec.Request = newRequestID()
 		if err := f.RecordReplay(t.Context(), rec, receipt.Details{}); err != nil {
 			t.Error(err)
 		}
@@ -283,16 +283,16 @@ func TestIdempotencyKeysSurviveFailover(t *testing.T) {
 
 // If the journal has no space for a response, the request still gets its receipt, and no part of the response is ever
 // replayed.
-func TestResponseIsNotStoredInFullJournal(t *testing.T) {
+func TestResponseIsNotStoredForIdempotentRetryWhenJournalIsFull(t *testing.T) {
 	t.Parallel()
-	cfg := configIn(t.TempDir())
+	cfg := accountantConfigForDir(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 512<<10
-	f := openWith(t, cfg, accountingtest.NewLedger(t))
+	f := openFixtureWithConfig(t, cfg, accountingtest.NewLedger(t))
 	r := servedResult(1, 2)
 	r.Response = responseOfSize(100 << 10)
 	adm := f.admitIdempotentRequest(f.claimIdempotencyKey(1))
 	for err := error(nil); err == nil; { // until the quota is used up
-		_, err = f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
+		_, err = f.Admit(timeoutContext(t), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newRequestID()) })
 	}
 	f.settle(adm, r)
 	if got := f.retryIdempotent(1, r.Response); got != "idempotency_key_consumed" {

@@ -20,26 +20,26 @@ import (
 //	+---------+-----------------+-----------------+-----------------+-------------------+
 //
 // The receipt is recorded if the attempt's outcome remains unknown. Its UpperBound is the reserved cost.
-// Its Status is statusAwaitsReplicas if the attempt could start only after the record was replicated.
+// Its Status is statusAttemptAwaitsReplication if the attempt could start only after the record was replicated.
 type intent struct {
-	id     uint64 // limits.Reservation.ID
-	tokens int64
-	cost   bulkhead.Money
+	reservationID uint64 // limits.Reservation.ID
+	tokens        int64
+	cost          bulkhead.Money
 }
 
 const (
 	intentVersion = 1
-	// statusAwaitsReplicas is the status in the journal record that announces an upstream attempt, if the attempt
+	// statusAttemptAwaitsReplication is the status in the journal record that announces an upstream attempt, if the attempt
 	// may start only after that record is replicated. If a failover loses such a record, nothing was sent to the
 	// provider.
-	statusAwaitsReplicas = http.StatusServiceUnavailable
+	statusAttemptAwaitsReplication = http.StatusServiceUnavailable
 )
 
 var errMalformedIntent = errors.New("malformed intent record")
 
 func appendIntent(dst []byte, in intent, fallback *receipt.Receipt) []byte {
 	dst = append(dst, intentVersion)
-	dst = binary.AppendUvarint(dst, in.id)
+	dst = binary.AppendUvarint(dst, in.reservationID)
 	dst = binary.AppendUvarint(dst, uint64(in.tokens))
 	dst = binary.AppendUvarint(dst, uint64(in.cost))
 	return fallback.AppendJSON(dst)

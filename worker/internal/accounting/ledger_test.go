@@ -17,7 +17,7 @@ import (
 // lost or duplicated batches, lost acknowledgments and restarts.
 func TestLedgerEqualsSumOfReceipts(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(fullOrShort(4, 1)) {
+	for seed := range uint64(countForTestMode(4, 1)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(seed, 14))
@@ -27,10 +27,10 @@ func TestLedgerEqualsSumOfReceipts(t *testing.T) {
 				f.SetTenantConfig(accountingtest.TenantConfig(generousLimits()))
 				switch random.IntN(12) {
 				case 0:
-					f.commitAll()
+					f.commitReceiptsToLedger()
 				case 1, 2: // a batch arrives zero to two times, and the process dies before it is acknowledged
-					f.admit(newID())
-					raw, err := f.NextBatch(f.key, true)
+					f.admit(newRequestID())
+					raw, err := f.NextBatch(f.batchSigningKey, true)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -45,7 +45,7 @@ func TestLedgerEqualsSumOfReceipts(t *testing.T) {
 					f.runRandomRequest(random)
 				}
 			}
-			f.commitAll()
+			f.commitReceiptsToLedger()
 			want, got := f.sumJournalReceipts(), map[string]usageTotals{}
 			for _, r := range ledger.Rows() {
 				row := usageTotals{
@@ -136,13 +136,13 @@ func (f *fixture) sumJournalReceipts() map[string]usageTotals {
 func (f *fixture) runRandomRequest(random *rand.Rand) {
 	f.t.Helper()
 	plan := func(provider string) Plan {
-		p := newPlan(newID())
+		p := newPlan(newRequestID())
 		p.Attempt.Provider = provider
 		p.Attempt.Model = []string{"fast", "solo"}[random.IntN(2)]
 		return p
 	}
 	first := plan("main")
-	adm, err := f.Admit(timeoutContext(f.t), f.ticket(), func() Plan { return first })
+	adm, err := f.Admit(timeoutContext(f.t), f.newQueueTicket(), func() Plan { return first })
 	if err != nil {
 		f.t.Fatal(err)
 	}

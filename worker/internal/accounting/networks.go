@@ -51,10 +51,10 @@ func (n *clientNetworks) record(day string, key bulkhead.KeyID, client string) {
 // ClientNetworks returns the number of networks from which each API key was used today, for keys with more
 // than one. The counts are not persisted across restarts of the worker.
 func (a *Accountant) ClientNetworks() map[bulkhead.KeyID]int {
-	a.networks.mu.Lock()
-	defer a.networks.mu.Unlock()
+	a.clientNetworks.mu.Lock()
+	defer a.clientNetworks.mu.Unlock()
 	out := map[bulkhead.KeyID]int{}
-	for key, networks := range a.networks.byKey {
+	for key, networks := range a.clientNetworks.byKey {
 		if len(networks) > 1 {
 			out[key] = len(networks)
 		}

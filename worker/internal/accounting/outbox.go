@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// receiptsPerImmediateBatch is the number of queued receipts at which a batch is sent without waiting for the
+	// queuedReceiptsToTriggerSend is the number of queued receipts at which a batch is sent without waiting for the
 	// next interval.
-	receiptsPerImmediateBatch = 512
+	queuedReceiptsToTriggerSend = 512
 	// maxBatchPayload limits the size of a batch's receipts, in bytes. It leaves space within
 	// receipt.MaxBatch for the headers of the batch and of the Raft command that carries it.
 	maxBatchPayload = receipt.MaxBatch - receipt.BatchOverhead - 16<<10
@@ -83,7 +83,7 @@ func (o *outbox) flush() uint64 {
 
 // signalIfDue notifies o.batchDue if a batch is due and none is in flight. The caller must hold o.mu.
 func (o *outbox) signalIfDue() {
-	if (len(o.pending) >= receiptsPerImmediateBatch || o.sendImmediatelyUpToSeq > o.sentSeq) && o.sentSeq == o.committedSeq {
+	if (len(o.pending) >= queuedReceiptsToTriggerSend || o.sendImmediatelyUpToSeq > o.sentSeq) && o.sentSeq == o.committedSeq {
 		select {
 		case o.batchDue <- struct{}{}:
 		default:

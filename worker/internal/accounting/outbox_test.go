@@ -14,14 +14,14 @@ import (
 // verifiedBatch returns the next batch after verifying its signature, or nil if there is none.
 func (f *fixture) verifiedBatch(pipelined bool) *receipt.Batch {
 	f.t.Helper()
-	raw, err := f.NextBatch(f.key, pipelined)
+	raw, err := f.NextBatch(f.batchSigningKey, pipelined)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	if raw == nil {
 		return nil
 	}
-	b, err := receipt.VerifyBatch(raw, f.key.Public().(ed25519.PublicKey))
+	b, err := receipt.VerifyBatch(raw, f.batchSigningKey.Public().(ed25519.PublicKey))
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -30,12 +30,12 @@ func (f *fixture) verifiedBatch(pipelined bool) *receipt.Batch {
 
 // Each batch of receipts starts at the journal record after the previous batch, and contains only synced records.
 // Unless NextBatch is called with pipelined set, only one batch awaits acknowledgment at a time.
-func TestReceiptBatchesCoverJournalWithoutGaps(t *testing.T) {
+func TestConsecutiveReceiptBatchesSkipNoJournalRecords(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	if b := f.verifiedBatch(false); b != nil {
 		t.Fatalf("got batch %d..%d without any receipts", b.From, b.To)
 	}
-	rec := newAttempt(newID()).Receipt
+	rec := newAttempt(newRequestID()).Receipt
 	rec.Status = 400
 	if err := f.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedPolicy); err != nil { // written, not synced
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func TestReceiptBatchesCoverJournalWithoutGaps(t *testing.T) {
 	if first == nil || first.From != 1 || len(first.Hashes) != 1 || first.To > f.LastSeq() {
 		t.Fatalf("first batch %+v, journal durable to %d", first, f.LastSeq())
 	}
-	f.settle(f.admit(newID()), servedResult(1, 1))
+	f.settle(f.admit(newRequestID()), servedResult(1, 1))
 	if b := f.verifiedBatch(false); b != nil {
 		t.Error("got a second batch while the first is in flight")
 	}
@@ -69,13 +69,13 @@ func TestReceiptBatchesCoverJournalWithoutGaps(t *testing.T) {
 
 // The worker crashes after one batch was committed but not acknowledged, and another batch was lost. Each
 // receipt must still count once.
-func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
+func TestReceiptsAreBilledOnceWhenLedgerAcknowledgmentIsLost(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	f := openFixture(t, dir, ledger)
 	for range 5 {
-		f.settle(f.admit(newID()), servedResult(1, 2))
+		f.settle(f.admit(newRequestID()), servedResult(1, 2))
 	}
-	raw, err := f.NextBatch(f.key, false)
+	raw, err := f.NextBatch(f.batchSigningKey, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,15 +84,15 @@ func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
 		t.Errorf("committing a batch twice moved the ledger from %d to %d", committed, again)
 	}
 	for range 3 {
-		f.settle(f.admit(newID()), servedResult(1, 2))
+		f.settle(f.admit(newRequestID()), servedResult(1, 2))
 	}
 	if b := f.verifiedBatch(true); b == nil || len(b.Hashes) != 3 { // this batch is lost
 		t.Fatalf("batch %+v, want 3 receipts", b)
 	}
-	f.admit(newID()) // this request is running at the time of the crash
+	f.admit(newRequestID()) // this request is running at the time of the crash
 
 	f = openFixture(t, copyFilesAsAfterCrash(t, dir), ledger)
-	f.commitAll()
+	f.commitReceiptsToLedger()
 	requests, tokens := int64(0), int64(0)
 	for _, r := range ledger.Rows() {
 		requests += r.Requests
@@ -107,7 +107,7 @@ func TestReceiptsCountOnceAfterLostAck(t *testing.T) {
 }
 
 func TestStartupFailsIfLedgerHasRecordsMissingFromJournal(t *testing.T) {
-	a := mustOpen(t, configIn(t.TempDir()))
+	a := mustOpen(t, accountantConfigForDir(t.TempDir()))
 	defer a.Close()
 	if err := a.Begin(Epoch{Number: 1, AppliedSeq: 7, Frontier: encodedEmptyMerkleTree(t)}); err == nil {
 		t.Error("Begin succeeded although the journal lacks committed records")
@@ -117,8 +117,8 @@ func TestStartupFailsIfLedgerHasRecordsMissingFromJournal(t *testing.T) {
 // BatchDue fires when enough receipts are waiting. Receipts that do not fit into one batch go into the next.
 func TestManyQueuedReceiptsTriggerSendingAndAreSplitIntoBatches(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
-	for range receiptsPerImmediateBatch {
-		rec := newAttempt(newID()).Receipt
+	for range queuedReceiptsToTriggerSend {
+		rec := newAttempt(newRequestID()).Receipt
 		rec.Status = 400
 		if err := f.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedPolicy); err != nil {
 			t.Fatal(err)
@@ -129,8 +129,8 @@ func TestManyQueuedReceiptsTriggerSendingAndAreSplitIntoBatches(t *testing.T) {
 	case <-time.After(30 * time.Second):
 		t.Error("no signal that a batch is due")
 	}
-	f.commitAll()
-	if rows := f.ledger.Rows(); len(rows) != 1 || rows[0].Requests != receiptsPerImmediateBatch {
+	f.commitReceiptsToLedger()
+	if rows := f.ledger.Rows(); len(rows) != 1 || rows[0].Requests != queuedReceiptsToTriggerSend {
 		t.Errorf("the ledger has %+v", rows)
 	}
 

@@ -28,8 +28,8 @@ type attemptID struct {
 	number  int
 }
 
-// openIntent describes a request that crash recovery has found in the journal without a final receipt so far.
-type openIntent struct {
+// unfinishedAttempt describes a request that crash recovery has found in the journal without a final receipt so far.
+type unfinishedAttempt struct {
 	reservationID uint64          // ID of its limits.Reservation
 	receipt       receipt.Receipt // the receipt to record if no later record finishes the request
 	details       []byte          // encoded details of that receipt
@@ -37,12 +37,12 @@ type openIntent struct {
 
 // unfinishedRequests holds the requests that have no final receipt in the records replayed so far.
 type unfinishedRequests struct {
-	intents         map[attemptID]*openIntent // attempts without a receipt
-	betweenAttempts map[string]*openIntent    // by request ID: the last attempt failed and the next has not started
+	attemptsWithoutReceipt   map[attemptID]*unfinishedAttempt // attempts without a receipt
+	awaitingRetryByRequestID map[string]*unfinishedAttempt    // by request ID: the last attempt failed and the next has not started
 }
 
 func newUnfinishedRequests() *unfinishedRequests {
-	return &unfinishedRequests{intents: map[attemptID]*openIntent{}, betweenAttempts: map[string]*openIntent{}}
+	return &unfinishedRequests{attemptsWithoutReceipt: map[attemptID]*unfinishedAttempt{}, awaitingRetryByRequestID: map[string]*unfinishedAttempt{}}
 }
 
 // Begin recovers from the journal and starts the epoch e, in which this process is the journal's only writer. It
@@ -50,7 +50,7 @@ func newUnfinishedRequests() *unfinishedRequests {
 // outcome for every upstream attempt that has no receipt. It fails with ErrDamaged if the journal ends before
 // e.AppliedSeq. Call it once, before the first request.
 func (a *Accountant) Begin(e Epoch) error {
-	if err := a.outbox.begin(e.Number, e.AppliedSeq, e.Frontier); err != nil {
+	if err := a.receiptOutbox.begin(e.Number, e.AppliedSeq, e.Frontier); err != nil {
 		return err
 	}
 	if head := a.LastSeq(); head < e.AppliedSeq {
@@ -67,7 +67,7 @@ func (a *Accountant) Begin(e Epoch) error {
 
 	a.epoch = e.Number
 	timeout := durabilityTimeout
-	if a.shipper != nil {
+	if a.replicationShipper != nil {
 		timeout = startupReplicationTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -86,12 +86,12 @@ func (a *Accountant) Begin(e Epoch) error {
 		return fmt.Errorf("record unknown outcomes: %w", err)
 	}
 
-	a.checkpointer.setCommitted(e.AppliedSeq)
-	a.epochBegun = true
+	a.checkpointer.setLedgerCommittedSeq(e.AppliedSeq)
+	a.recoveryCompleted = true
 	a.signalArchiveDue()
 	a.ensureCheckpointReplicated()
 	if !a.cfg.LazyRequestLog {
-		a.indexer.start()
+		a.requestLogIndexer.start()
 	}
 	a.background.Go(a.maintenanceLoop)
 	return nil
@@ -114,7 +114,7 @@ func (a *Accountant) restoreFromJournal(applied uint64) (*unfinishedRequests, er
 			return err
 		}
 		if r.Kind.IsReceipt() && r.Seq > applied {
-			a.outbox.add(r.Seq, r.Data)
+			a.receiptOutbox.add(r.Seq, r.Data)
 		}
 		return a.replayRecord(r, r.Seq > checkpointSeq, found)
 	})
@@ -123,10 +123,10 @@ func (a *Accountant) restoreFromJournal(applied uint64) (*unfinishedRequests, er
 	}
 
 	openIDs, sent := map[uint64]bool{}, map[string]bool{}
-	for id, open := range found.intents {
+	for id, open := range found.attemptsWithoutReceipt {
 		openIDs[open.reservationID], sent[id.request] = true, true
 	}
-	for request, open := range found.betweenAttempts {
+	for request, open := range found.awaitingRetryByRequestID {
 		openIDs[open.reservationID], sent[request] = true, true
 	}
 	a.idempotencyKeys.ReleaseUnsent(sent)
@@ -183,12 +183,12 @@ func (a *Accountant) replayIntent(r journal.Record, updateLimits bool, found *un
 		return fmt.Errorf("record %d: %w", r.Seq, err)
 	}
 
-	found.intents[attemptIDOf(&fallback)] = &openIntent{reservationID: in.id, receipt: fallback, details: bytes.Clone(r.Details)}
-	delete(found.betweenAttempts, string(fallback.Request))
+	found.attemptsWithoutReceipt[attemptIDOf(&fallback)] = &unfinishedAttempt{reservationID: in.reservationID, receipt: fallback, details: bytes.Clone(r.Details)}
+	delete(found.awaitingRetryByRequestID, string(fallback.Request))
 	a.epochs.markAccounted(fallback.Epoch, fallback.Seq)
 	if updateLimits {
 		a.limiter.Reapply(limits.Intent{
-			ID: in.id, Scope: ScopeOf(&fallback), Tokens: in.tokens, Cost: in.cost,
+			ID: in.reservationID, Scope: ScopeOf(&fallback), Tokens: in.tokens, Cost: in.cost,
 			At: time.UnixMilli(fallback.StartedAt + fallback.QueueMS), Retry: fallback.Attempt > 1,
 		})
 	}
@@ -205,9 +205,9 @@ func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found
 
 	a.idempotencyKeys.Finish(&rec)
 	id := attemptIDOf(&rec)
-	open := found.intents[id]
-	delete(found.intents, id)
-	delete(found.betweenAttempts, id.request)
+	open := found.attemptsWithoutReceipt[id]
+	delete(found.attemptsWithoutReceipt, id)
+	delete(found.awaitingRetryByRequestID, id.request)
 	if open == nil {
 		return nil
 	}
@@ -218,7 +218,7 @@ func (a *Accountant) replaySettlement(r journal.Record, updateLimits bool, found
 	switch {
 	case requestContinues:
 		open.receipt = rec
-		found.betweenAttempts[id.request] = open
+		found.awaitingRetryByRequestID[id.request] = open
 		if isChargeUncertain(&rec) {
 			// The tokens reserved for this failed attempt stayed reserved until the whole request ended, so the
 			// restored checkpoint may still contain the reservation.
@@ -247,18 +247,18 @@ func clearCharge(r *receipt.Receipt) {
 // replayRefusal applies a KindRefuse record. If the record ended a request between two attempts (see
 // finishInterruptedRequests), it releases that request's reservation. Other refused requests have none.
 func (a *Accountant) replayRefusal(r journal.Record, updateLimits bool, found *unfinishedRequests) error {
-	if len(found.betweenAttempts) == 0 {
+	if len(found.awaitingRetryByRequestID) == 0 {
 		return nil
 	}
 	rec, err := receipt.Parse(r.Data)
 	if err != nil {
 		return fmt.Errorf("record %d: %w", r.Seq, err)
 	}
-	open := found.betweenAttempts[string(rec.Request)]
+	open := found.awaitingRetryByRequestID[string(rec.Request)]
 	if open == nil || rec.Attempt == 0 {
 		return nil
 	}
-	delete(found.betweenAttempts, string(rec.Request))
+	delete(found.awaitingRetryByRequestID, string(rec.Request))
 	a.idempotencyKeys.Finish(&rec)
 	if updateLimits {
 		a.limiter.SettleID(open.reservationID, 0, 0)
@@ -271,7 +271,7 @@ func (a *Accountant) replayRefusal(r journal.Record, updateLimits bool, found *u
 // failed, and its reservation is released.
 func (a *Accountant) finishInterruptedRequests(ctx context.Context, found *unfinishedRequests) error {
 	var last journal.Pending
-	for _, open := range sortedBySeq(found.intents) {
+	for _, open := range sortedBySeq(found.attemptsWithoutReceipt) {
 		a.limiter.SettleUncertainID(open.reservationID, 0, 0)
 		open.receipt.Status = http.StatusBadGateway
 		open.receipt.LatencyMS = max(time.Now().UnixMilli()-open.receipt.StartedAt, 0)
@@ -284,8 +284,8 @@ func (a *Accountant) finishInterruptedRequests(ctx context.Context, found *unfin
 			zap.String("request_id", string(open.receipt.Request)), zap.Int("attempt", open.receipt.Attempt))
 	}
 
-	for _, request := range slices.Sorted(maps.Keys(found.betweenAttempts)) {
-		open := found.betweenAttempts[request]
+	for _, request := range slices.Sorted(maps.Keys(found.awaitingRetryByRequestID)) {
+		open := found.awaitingRetryByRequestID[request]
 		a.limiter.SettleID(open.reservationID, 0, 0)
 		open.receipt.Final = true
 		p, err := a.appendReceipt(journal.KindRefuse, journal.Replicated, &open.receipt, open.details)
@@ -302,8 +302,8 @@ func (a *Accountant) finishInterruptedRequests(ctx context.Context, found *unfin
 }
 
 // sortedBySeq returns the unfinished upstream attempts in m in the order of their journal records.
-func sortedBySeq(m map[attemptID]*openIntent) []*openIntent {
-	return slices.SortedFunc(maps.Values(m), func(x, y *openIntent) int { return cmp.Compare(x.receipt.Seq, y.receipt.Seq) })
+func sortedBySeq(m map[attemptID]*unfinishedAttempt) []*unfinishedAttempt {
+	return slices.SortedFunc(maps.Values(m), func(x, y *unfinishedAttempt) int { return cmp.Compare(x.receipt.Seq, y.receipt.Seq) })
 }
 
 // maintenanceLoop runs the periodic background work until Close: it imports records that were lost in a failover
@@ -319,7 +319,7 @@ func (a *Accountant) maintenanceLoop() {
 		case <-tick.C:
 		}
 
-		if a.shipper != nil {
+		if a.replicationShipper != nil {
 			a.recoverRecordsLostInFailover()
 		}
 		if time.Since(lastExpiryCheck) > expiryCheckInterval {
@@ -330,7 +330,7 @@ func (a *Accountant) maintenanceLoop() {
 		}
 		if e := a.expiredSegments.Load(); e != nil && e.lastSeq < a.journal.Oldest() {
 			a.expiredSegments.Store(nil)
-			a.indexer.rebuild() // Badger would keep the deleted entries in its files
+			a.requestLogIndexer.rebuild() // Badger would keep the deleted entries in its files
 		}
 		if !a.checkpointDue() {
 			continue

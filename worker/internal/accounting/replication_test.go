@@ -20,27 +20,27 @@ import (
 // openReplicated opens a fixture whose journal has a replica, for a tenant with the given limits and tier.
 func openReplicated(t testing.TB, dir string, ledger *accountingtest.Ledger, limits *manifest.Limits, tier string) (*fixture, *accountingtest.Replica) {
 	t.Helper()
-	cfg := configIn(dir)
+	cfg := accountantConfigForDir(dir)
 	cfg.TenantConfig = accountingtest.TenantConfig(limits)
 	cfg.TenantConfig.Tenant.Tier = tier
 	return openReplicatedWith(t, cfg, ledger)
 }
 
-// openReplicatedWith is like openWith, but attaches a replica to the journal.
+// openReplicatedWith is like openFixtureWithConfig, but attaches a replica to the journal.
 func openReplicatedWith(t testing.TB, cfg Config, ledger *accountingtest.Ledger) (*fixture, *accountingtest.Replica) {
 	t.Helper()
 	replica, conn := accountingtest.NewReplica(t, cfg.Dir)
 	cfg.ReplicaConn = conn
-	return openWith(t, cfg, ledger), replica
+	return openFixtureWithConfig(t, cfg, ledger), replica
 }
 
 func (f *fixture) tryAdmit() (*Admission, error) {
-	return f.Admit(f.t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newID()) })
+	return f.Admit(f.t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan { return newPlan(newRequestID()) })
 }
 
 // Before a request is sent upstream, its journal record must reach the replicas if a rate limit, a budget or the
 // dedicated tier applies. Otherwise it only has to reach the local disk.
-func TestAdmissionWaitsForReplicasOnlyWithLimitsOrDedicatedTier(t *testing.T) {
+func TestRequestWaitsForJournalReplicationOnlyIfTenantHasLimitsOrDedicatedTier(t *testing.T) {
 	one, many := int64(1000), bulkhead.Money(1e12)
 	for name, c := range map[string]struct {
 		limits *manifest.Limits
@@ -110,14 +110,14 @@ func TestFinishingRequestWaitsUntilReceiptIsReplicated(t *testing.T) {
 		if _, err := adm.Settle(ctx, servedResult(7, 8)); !errors.Is(err, ErrSettled) {
 			t.Errorf("settled twice: %v", err)
 		}
-		if raw, err := f.NextBatch(f.key, true); raw != nil || err != nil {
+		if raw, err := f.NextBatch(f.batchSigningKey, true); raw != nil || err != nil {
 			t.Fatalf("NextBatch = %d bytes, %v; want no batch of unreplicated receipts", len(raw), err)
 		}
-		if _, n := f.indexer.contentSize(); n >= f.LastSeq() {
+		if _, n := f.requestLogIndexer.contentSize(); n >= f.LastSeq() {
 			t.Errorf("the request log has record %d of %d, which a failover could truncate", n, f.LastSeq())
 		}
 		replica.ResumeAcks()
-		f.commitAll()
+		f.commitReceiptsToLedger()
 		if tenant := ledger.Tenant(); tenant.TreeSize != 1 {
 			t.Errorf("%d receipts in the ledger", tenant.TreeSize)
 		}
@@ -140,7 +140,7 @@ func TestStartupWaitsUntilFirstJournalRecordsAreReplicated(t *testing.T) {
 		image := copyFilesAsAfterCrash(t, dir)
 		f.Close()
 
-		cfg := configIn(image)
+		cfg := accountantConfigForDir(image)
 		replica, conn := accountingtest.NewReplica(t, cfg.Dir)
 		cfg.ReplicaConn = conn
 		replica.PauseAcks()
@@ -160,12 +160,12 @@ func TestStartupWaitsUntilFirstJournalRecordsAreReplicated(t *testing.T) {
 func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	ledger := accountingtest.NewLedger(t)
 	dir := t.TempDir()
-	cfg := configIn(dir)
+	cfg := accountantConfigForDir(dir)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 768<<10
 	f, replica := openReplicatedWith(t, cfg, ledger)
 	f.fillUntilSegmentDeleted()
-	f.settle(f.admit(newID()), servedResult(3, 4))
-	open := f.admit(newID())
+	f.settle(f.admit(newRequestID()), servedResult(3, 4))
+	open := f.admit(newRequestID())
 	if err := f.journal.Flush(timeoutContext(t), journal.Replicated); err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	for first := range oldest { // delete the same segments that a real replica would have deleted
 		removeSegment(t, successorDir, first)
 	}
-	next := configIn(successorDir)
+	next := accountantConfigForDir(successorDir)
 	next.SegmentBytes, next.MaxBytes = 0, 0
 	serve, key := ledger.Begin()
 	a := mustOpen(t, next)
@@ -184,13 +184,13 @@ func TestFailoverRestoresStateFromReplica(t *testing.T) {
 	if err := a.Begin(epochOf(serve)); err != nil {
 		t.Fatal(err)
 	}
-	n := &fixture{Accountant: a, t: t, ledger: ledger, key: key}
+	n := &fixture{Accountant: a, t: t, ledger: ledger, batchSigningKey: key}
 	// Finish the open request with the unknown outcome that crash recovery would record for it.
 	f.settle(open, Result{Outcome: bulkhead.Failed, Code: "outcome_unknown", Status: 502, Unknown: true})
 	if got, want := formatCounters(n.limiter.Snapshot()), formatCounters(f.limiter.Snapshot()); got != want {
 		t.Errorf("counters before the failover:\n%safter it:\n%s", want, got)
 	}
-	n.commitAll()
+	n.commitReceiptsToLedger()
 	if got := ledger.Tenant(); got.AppliedSeq == 0 || got.AppliedSeq > n.LastSeq() {
 		t.Errorf("the ledger is at %d, the journal at %d", got.AppliedSeq, n.LastSeq())
 	}
@@ -207,7 +207,7 @@ func removeSegment(t testing.TB, dir string, first uint64) {
 func TestCheckpointIsReplicatedWhenReplicasAreAdded(t *testing.T) {
 	ledger, dir := accountingtest.NewLedger(t), t.TempDir()
 	f := openFixture(t, dir, ledger)
-	f.settle(f.admit(newID()), servedResult(7, 8))
+	f.settle(f.admit(newRequestID()), servedResult(7, 8))
 	f.mustCheckpoint()
 	if f.checkpointer.isInJournal(f.journal) {
 		t.Error("the checkpoint was copied into a journal without replicas")

@@ -32,25 +32,25 @@ var ErrNotExecuted = &bulkhead.Error{
 // recentRequests indexes the requests that have recent journal records. It is needed only after a
 // connection between the gateway and the worker has failed, so the first CheckResend builds it.
 type recentRequests struct {
-	mu                   sync.Mutex
-	epochFirstSeq        uint64 // sequence number of the first record that this worker process wrote
-	soleOwnerSinceMillis int64  // since when no other node has served the tenant, in Unix milliseconds
-	cursor               *journal.Cursor
-	indexedSeq           uint64                      // sequence number of the last record that maybeSentByID includes
-	maybeSentByID        map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
+	mu                         sync.Mutex
+	epochFirstSeq              uint64 // sequence number of the first record that this worker process wrote
+	onlyServingNodeSinceMillis int64  // since when no other node has served the tenant, in Unix milliseconds
+	cursor                     *journal.Cursor
+	indexedSeq                 uint64                      // sequence number of the last record that mayHaveReachedProviderByID includes
+	mayHaveReachedProviderByID map[bulkhead.RequestID]bool // true if the request may have been sent to a provider
 }
 
-// resendSearchWindowRecords is the number of journal records that CheckResend searches for a request. They are
+// maxRecordsSearchedForResentRequest is the number of journal records that CheckResend searches for a request. They are
 // counted back from this worker process's first record or, if it has written many, from the newest record. That
 // covers every request that still awaits a response: it has a recent record, or Begin has recorded an unknown outcome
 // for it.
-const resendSearchWindowRecords = 20_000
+const maxRecordsSearchedForResentRequest = 20_000
 
 // maxClockSkew is the largest assumed difference between the clocks of two nodes.
 const maxClockSkew = time.Minute
 
 func (recent *recentRequests) begin(first uint64, since int64) {
-	recent.epochFirstSeq, recent.soleOwnerSinceMillis = first, since
+	recent.epochFirstSeq, recent.onlyServingNodeSinceMillis = first, since
 }
 
 // CheckResend decides whether a request that the gateway has resent may run. It returns nil if the journal
@@ -64,16 +64,16 @@ func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) 
 	recent.mu.Lock()
 	defer recent.mu.Unlock()
 
-	maybeOnOtherNode := recent.soleOwnerSinceMillis > 0 && id.Time().Before(time.UnixMilli(recent.soleOwnerSinceMillis).Add(maxClockSkew))
+	maybeOnOtherNode := recent.onlyServingNodeSinceMillis > 0 && id.Time().Before(time.UnixMilli(recent.onlyServingNodeSinceMillis).Add(maxClockSkew))
 	if maybeOnOtherNode && !intentsReplicated {
 		return &alreadySettledError{errMayHaveExecuted.WithCause(errors.New("the tenant has moved, and its intents were not replicated"))}
 	}
-	if err := recent.catchUp(a); err != nil {
+	if err := recent.indexNewJournalRecords(a); err != nil {
 		a.cfg.Log.Error("search the journal for a resent request", zap.String("request_id", string(id)), zap.Error(err))
 		return &alreadySettledError{errMayHaveExecuted.WithCause(err)}
 	}
 
-	sent, found := recent.maybeSentByID[id]
+	sent, found := recent.mayHaveReachedProviderByID[id]
 	switch {
 	case sent:
 		return &alreadySettledError{errMayHaveExecuted}
@@ -90,26 +90,26 @@ func (a *Accountant) ReplicatesIntents(scope limits.Scope) bool {
 	return a.isDedicatedTier.Load() || a.limiter.HasUsageLimit(scope)
 }
 
-// catchUp indexes the records since the last call. If there are too many, it starts over with the newest
+// indexNewJournalRecords indexes the records since the last call. If there are too many, it starts over with the newest
 // ones. The caller must hold recent.mu.
-func (recent *recentRequests) catchUp(a *Accountant) error {
+func (recent *recentRequests) indexNewJournalRecords(a *Accountant) error {
 	head := a.LastSeq()
-	if recent.cursor == nil || head > recent.indexedSeq+resendSearchWindowRecords {
+	if recent.cursor == nil || head > recent.indexedSeq+maxRecordsSearchedForResentRequest {
 		if recent.cursor != nil {
 			recent.cursor.Close()
 		}
 		from := recent.epochFirstSeq
-		if head > recent.epochFirstSeq+resendSearchWindowRecords {
+		if head > recent.epochFirstSeq+maxRecordsSearchedForResentRequest {
 			from = head
 		}
-		recent.cursor = a.journal.Cursor(max(from, resendSearchWindowRecords+1) - resendSearchWindowRecords)
-		recent.maybeSentByID = map[bulkhead.RequestID]bool{}
+		recent.cursor = a.journal.Cursor(max(from, maxRecordsSearchedForResentRequest+1) - maxRecordsSearchedForResentRequest)
+		recent.mayHaveReachedProviderByID = map[bulkhead.RequestID]bool{}
 	}
 
 	recent.indexedSeq = head
 	err := recent.cursor.Read(func(r journal.Record) error {
 		if id, ok := requestIDOf(r); ok {
-			recent.maybeSentByID[id] = recent.maybeSentByID[id] || r.Kind != journal.KindRefuse
+			recent.mayHaveReachedProviderByID[id] = recent.mayHaveReachedProviderByID[id] || r.Kind != journal.KindRefuse
 		}
 		return nil
 	})

@@ -13,11 +13,11 @@ import (
 // After a crash, a resent request may run only if the journal has no record of it. If another node may have served
 // the tenant at that time, the missing record is proof only if requests had to be recorded on the replicas before
 // they were sent upstream.
-func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
+func TestRequestResentAfterWorkerCrashRunsOnlyIfJournalHasNoRecordOfIt(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	first := openFixture(t, dir, ledger)
-	queued, running := newID(), newID()
-	done, refused := newID(), newID()
+	queued, running := newRequestID(), newRequestID()
+	done, refused := newRequestID(), newRequestID()
 	first.admit(running)
 	first.settle(first.admit(done), servedResult(1, 2))
 	rec := newAttempt(refused).Receipt
@@ -25,7 +25,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 	if err := first.RecordRefusal(rec, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
 		t.Fatal(err)
 	}
-	first.commitAll() // so that recovery does not replay these records
+	first.commitReceiptsToLedger() // so that recovery does not replay these records
 	image := copyFilesAsAfterCrash(t, dir)
 	for _, row := range []struct {
 		name   string
@@ -44,7 +44,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 		{"queued here, long after another node", queued, time.Now().Add(-time.Hour), false, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			a := mustOpen(t, configIn(copyFilesAsAfterCrash(t, image)))
+			a := mustOpen(t, accountantConfigForDir(copyFilesAsAfterCrash(t, image)))
 			defer a.Close()
 			serve, _ := ledger.Begin()
 			epoch := epochOf(serve)
@@ -71,7 +71,7 @@ func TestResendAfterCrashRunsOnlyUnrecordedRequests(t *testing.T) {
 func TestDuplicateRequestSentToSameWorkerIsDetected(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	for range 3 {
-		id := newID()
+		id := newRequestID()
 		if err := f.CheckResend(id, false); err != nil {
 			t.Fatal(err)
 		}

@@ -71,7 +71,7 @@ func (a *Accountant) expireSegments(now time.Time) error {
 	err := a.replayReceipts(0, func(rec journal.Record) error {
 		r, err := receipt.Parse(rec.Data)
 		if err == nil && now.Sub(time.UnixMilli(r.SettledAt)) < retention.lookup(&r).Log {
-			live = cmp.Or(contentSeqOf(rec.Details), rec.Seq)
+			live = cmp.Or(loggedPromptSeqOf(rec.Details), rec.Seq)
 			return errStopReplay
 		}
 		last = rec.Seq
@@ -97,10 +97,10 @@ func (a *Accountant) expireSegments(now time.Time) error {
 // appendPadding appends size bytes of padding records to the journal. They fill up the current segment file, because
 // only a full one can be deleted.
 func (a *Accountant) appendPadding(size int64) error {
-	zeros := make([]byte, min(size, maxRecordPartBytes))
-	for ; size > 0; size -= maxRecordPartBytes {
+	zeros := make([]byte, min(size, maxJournalDataChunkBytes))
+	for ; size > 0; size -= maxJournalDataChunkBytes {
 		_, err := a.journal.Append(journal.KindPadding, journal.Written, func(dst []byte, _ uint64) []byte {
-			return append(dst, zeros[:min(size, maxRecordPartBytes)]...)
+			return append(dst, zeros[:min(size, maxJournalDataChunkBytes)]...)
 		})
 		if err != nil {
 			return err
@@ -119,7 +119,7 @@ type expiredSegmentRange struct {
 // lastExpiredSeq returns the last record of the segments that expireSegments has marked. It returns 0 if the
 // retention periods have changed since, or if recovery or the ledger still needs those segments.
 func (a *Accountant) lastExpiredSeq() uint64 {
-	if e := a.expiredSegments.Load(); e != nil && e.retention == a.retention.Load() && e.lastSeq <= a.checkpointer.lastUnneededSeq() {
+	if e := a.expiredSegments.Load(); e != nil && e.retention == a.retention.Load() && e.lastSeq <= a.checkpointer.lastDeletableJournalSeq() {
 		return e.lastSeq
 	}
 	return 0

@@ -22,7 +22,7 @@ import (
 // serveWithContent serves a request and logs the given prompt and response.
 func (f *fixture) serveWithContent(prompt, reply string) bulkhead.RequestID {
 	f.t.Helper()
-	id := newID()
+	id := newRequestID()
 	res := Result{Outcome: bulkhead.Served, Status: 200, Content: &Content{prompt, reply}}
 	if _, err := f.admit(id).Settle(timeoutContext(f.t), res); err != nil {
 		f.t.Fatal(err)
@@ -32,8 +32,8 @@ func (f *fixture) serveWithContent(prompt, reply string) bulkhead.RequestID {
 
 func daysFromNow(n int) time.Time { return time.Now().Add(time.Duration(n) * 24 * time.Hour) }
 
-// queryAfterDays returns the records that the query f would return the given number of days from now.
-func (f *fixture) queryAfterDays(days int, filter requestlog.Filter) (out []receipt.Record) {
+// queryRequestLogDaysFromNow returns the records that the query f would return the given number of days from now.
+func (f *fixture) queryRequestLogDaysFromNow(days int, filter requestlog.Filter) (out []receipt.Record) {
 	f.t.Helper()
 	err := f.queryAt(timeoutContext(f.t), daysFromNow(days), filter, func(line []byte) error {
 		out = append(out, receipt.Record{})
@@ -58,8 +58,8 @@ func retentionConfig(hold bool) *control.TenantConfig {
 	return p
 }
 
-func TestQueriesHideExpiredRecordsAndContent(t *testing.T) {
-	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
+func TestLogQueriesHideRequestsAndPromptsPastTheirRetentionPeriod(t *testing.T) {
+	f := openFixtureWithConfig(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	f.serveWithContent("falcon", "")
 	for _, c := range []struct {
 		days                int
@@ -72,7 +72,7 @@ func TestQueriesHideExpiredRecordsAndContent(t *testing.T) {
 		{91, true, true, true},
 	} {
 		f.SetTenantConfig(retentionConfig(c.hold))
-		all, hits := f.queryAfterDays(c.days, requestlog.Filter{Content: true}), f.queryAfterDays(c.days, requestlog.Filter{Grep: "falcon"})
+		all, hits := f.queryRequestLogDaysFromNow(c.days, requestlog.Filter{Content: true}), f.queryRequestLogDaysFromNow(c.days, requestlog.Filter{Grep: "falcon"})
 		hasText := len(all) == 1 && all[0].Prompt != ""
 		if (len(all) == 1) != c.request || (len(hits) == 1) != c.text || hasText != c.text {
 			t.Errorf("%+v: %d hits in %+v", c, len(hits), all)
@@ -84,7 +84,7 @@ func TestQueriesHideExpiredRecordsAndContent(t *testing.T) {
 // receipts, and never under a legal hold.
 func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	f := openWith(t, configWithRequestLog(dir), ledger)
+	f := openFixtureWithConfig(t, configWithRequestLog(dir), ledger)
 	f.archive.archivedSeq.Store(0)
 	f.SetTenantConfig(retentionConfig(false))
 	must := func(err error) {
@@ -107,7 +107,7 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	f.serveWithContent("falcon", "")
 	must(f.expireSegments(daysFromNow(91))) // pads the current segment, so that the next request starts a new one
 	f.serveWithContent("heron", "")
-	f.commitAll()
+	f.commitReceiptsToLedger()
 	must(f.expireSegments(daysFromNow(89)))
 	if f.lastExpiredSeq() != 0 {
 		t.Fatal("a segment expired before the end of its retention period")
@@ -131,7 +131,7 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	})
 	expect(false, "after the hold was lifted")
 	must(f.Close())
-	openWith(t, configWithRequestLog(dir), ledger).serveWithContent("after a restart", "")
+	openFixtureWithConfig(t, configWithRequestLog(dir), ledger).serveWithContent("after a restart", "")
 }
 
 // Prompts and responses are no longer logged once they fill a quarter of the journal's disk quota, also after a
@@ -139,16 +139,16 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 func TestLoggedPromptsAndResponsesUseAtMostQuarterOfDiskQuota(t *testing.T) {
 	cfg, ledger := configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 4<<20
-	requests := fullOrShort(40, 12)
+	requests := countForTestMode(40, 12)
 	for run := 1; run <= 2; run++ {
-		f := openWith(t, cfg, ledger)
-		f.queryAfterDays(0, requestlog.Filter{}) // waits until the request log has counted the existing content
+		f := openFixtureWithConfig(t, cfg, ledger)
+		f.queryRequestLogDaysFromNow(0, requestlog.Filter{}) // waits until the request log has counted the existing content
 		for range requests {
 			f.serveWithContent(strings.Repeat("a", MaxContentSize), strings.Repeat("b", MaxContentSize))
 			f.mustCheckpoint()
-			f.commitAll()
+			f.commitReceiptsToLedger()
 		}
-		all, texts := f.queryAfterDays(0, requestlog.Filter{Content: true}), 0
+		all, texts := f.queryRequestLogDaysFromNow(0, requestlog.Filter{Content: true}), 0
 		for _, r := range all {
 			texts += len(r.Prompt + r.Response)
 			if r.ContentDropped != (r.Prompt == "") {
@@ -164,7 +164,7 @@ func TestLoggedPromptsAndResponsesUseAtMostQuarterOfDiskQuota(t *testing.T) {
 
 // Phrase searches and scores give the same results after the request log is rebuilt from the journal.
 func TestTextSearchAndFeedbackScoresSurviveRequestLogRebuild(t *testing.T) {
-	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
+	f := openFixtureWithConfig(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	for i := range 70 {
 		f.serveWithContent(fmt.Sprintf("about order %d %s", i, strings.Repeat("x ", 4000)), "done")
 	}
@@ -175,23 +175,23 @@ func TestTextSearchAndFeedbackScoresSurviveRequestLogRebuild(t *testing.T) {
 	matches := map[string]int{"project falcon": 1, "Счёт": 1, "账户": 1, "order 7": 1, "done": 70, "falcon project": 0, "falc": 0}
 	for range 2 {
 		for phrase, want := range matches {
-			got := f.queryAfterDays(0, requestlog.Filter{Grep: phrase})
+			got := f.queryRequestLogDaysFromNow(0, requestlog.Filter{Grep: phrase})
 			hasText := len(got) > 0 && got[0].Prompt != ""
 			if len(got) != want || hasText {
 				t.Errorf("%q: %d requests, want %d without texts", phrase, len(got), want)
 			}
 		}
-		if got := f.queryAfterDays(0, requestlog.Filter{Limit: 2}); got[0].Score == nil || *got[0].Score != -1 || got[1].Score != nil {
+		if got := f.queryRequestLogDaysFromNow(0, requestlog.Filter{Limit: 2}); got[0].Score == nil || *got[0].Score != -1 || got[1].Score != nil {
 			t.Errorf("scores: %+v", got)
 		}
-		if err := f.indexer.log.Rebuild(timeoutContext(t)); err != nil {
+		if err := f.requestLogIndexer.log.Rebuild(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 // A tenant cannot evade a retention policy by deleting the project.
-func TestRetentionAppliesToDeletedProject(t *testing.T) {
+func TestLogRetentionPolicyStillAppliesAfterProjectIsDeleted(t *testing.T) {
 	p := retentionConfig(false)
 	p.Projects = nil
 	for env, days := range map[string]int{"prod": 365, "test": 1} {
@@ -202,8 +202,8 @@ func TestRetentionAppliesToDeletedProject(t *testing.T) {
 	}
 }
 
-func TestUncommittedReceiptsDoNotExpire(t *testing.T) {
-	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
+func TestRetentionKeepsReceiptsThatAreNotYetInBillingLedger(t *testing.T) {
+	f := openFixtureWithConfig(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	f.SetTenantConfig(retentionConfig(false))
 	for range 2 {
 		f.serveWithContent("falcon", "")
@@ -216,8 +216,8 @@ func TestUncommittedReceiptsDoNotExpire(t *testing.T) {
 	}
 }
 
-func TestConcurrentScoresRespectPerRequestMaximum(t *testing.T) {
-	f := openWith(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
+func TestConcurrentFeedbackScoresCannotExceedMaximumCountPerRequest(t *testing.T) {
+	f := openFixtureWithConfig(t, configWithRequestLog(t.TempDir()), accountingtest.NewLedger(t))
 	id := f.serveWithContent("falcon", "")
 	if f.RecordScore(t.Context(), "other", "prod", id, 1) == nil {
 		t.Error("another project was allowed to score the request")
@@ -232,7 +232,7 @@ func TestConcurrentScoresRespectPerRequestMaximum(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if taken.Load() != maxScoresPerRequest {
-		t.Errorf("%d scores were accepted, want %d", taken.Load(), maxScoresPerRequest)
+	if taken.Load() != maxFeedbackScoresPerRequest {
+		t.Errorf("%d scores were accepted, want %d", taken.Load(), maxFeedbackScoresPerRequest)
 	}
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// maxScoresPerRequest is how many times a client can submit a feedback score for one request. Scores do not count
+// maxFeedbackScoresPerRequest is how many times a client can submit a feedback score for one request. Scores do not count
 // against any rate limit or budget, so this constant bounds their disk usage.
-const maxScoresPerRequest = 10
+const maxFeedbackScoresPerRequest = 10
 
 // RecordScore sets the feedback score of a finished request, replacing any earlier score. On success, the
 // score is as durable as a receipt. The error is a *bulkhead.Error, of kind NotFound if the request log has
 // no such request in the given project and environment.
 func (a *Accountant) RecordScore(ctx context.Context, project, env string, id bulkhead.RequestID, score float64) error {
-	a.scoreMu.Lock()
-	defer a.scoreMu.Unlock()
+	a.feedbackScoreMu.Lock()
+	defer a.feedbackScoreMu.Unlock()
 
 	var r receipt.Record
 	filter := requestlog.Filter{RequestID: id, Project: project, Env: env, Final: true, Limit: 1}
@@ -33,9 +33,9 @@ func (a *Accountant) RecordScore(ctx context.Context, project, env string, id bu
 			"No finished request with this ID was found in the API key's project and environment.").WithParam("request_id")
 	case r.Score != nil && *r.Score == score:
 		return nil
-	case r.ScoreCount >= maxScoresPerRequest:
+	case r.ScoreCount >= maxFeedbackScoresPerRequest:
 		return bulkhead.NewError(bulkhead.CodeInvalidValue,
-			fmt.Sprintf("The score of a request can be set at most %d times.", maxScoresPerRequest)).WithParam("score")
+			fmt.Sprintf("The score of a request can be set at most %d times.", maxFeedbackScoresPerRequest)).WithParam("score")
 	}
 
 	details := receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}

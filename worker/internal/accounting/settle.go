@@ -24,15 +24,15 @@ func (adm *Admission) Settle(ctx context.Context, res Result) (*Settlement, erro
 
 	r := adm.buildReceipt(res)
 	r.Final = true
-	adm.current.Details.Reason = res.Reason
-	adm.current.Details.Changed = cmp.Or(res.Changed, adm.current.Details.Changed)
+	adm.currentAttempt.Details.Reason = res.Reason
+	adm.currentAttempt.Details.Changed = cmp.Or(res.Changed, adm.currentAttempt.Details.Changed)
 	r.Masked = cmp.Or(res.Masked, r.Masked)
 	if res.Content != nil {
-		adm.current.Details.ContentSeq = adm.accountant.logContent(adm.current.Request, res.Content)
-		adm.current.Details.ContentDropped = adm.current.Details.ContentSeq == 0
+		adm.currentAttempt.Details.ContentSeq = adm.accountant.logPromptAndResponse(adm.currentAttempt.Request, res.Content)
+		adm.currentAttempt.Details.ContentDropped = adm.currentAttempt.Details.ContentSeq == 0
 	}
 	if res.Response != nil {
-		adm.accountant.storeResponse(adm.current.Idempotency, res.Response)
+		adm.accountant.storeResponse(adm.currentAttempt.Idempotency, res.Response)
 	}
 
 	p, err := adm.settleReservation(r)
@@ -45,7 +45,7 @@ func (adm *Admission) Settle(ctx context.Context, res Result) (*Settlement, erro
 	if err := adm.accountant.waitDurable(ctx, p); err != nil {
 		return nil, err
 	}
-	return &Settlement{Cost: r.Cost, Unpriced: r.Unpriced, Overrun: adm.current.Details.Overrun}, nil
+	return &Settlement{Cost: r.Cost, Unpriced: r.Unpriced, Overrun: adm.currentAttempt.Details.Overrun}, nil
 }
 
 // settleReservation replaces the reserved amounts in the limit counters by the actual usage, and appends the
@@ -62,19 +62,19 @@ func (adm *Admission) settleReservation(r *receipt.Receipt) (journal.Pending, er
 	}
 	overrun := adm.accountant.limiter.Settle(adm.reservation, tokens, cost)
 	if overrun && adm.reservation.Bounded {
-		adm.current.Details.Overrun = true
+		adm.currentAttempt.Details.Overrun = true
 		adm.accountant.cfg.Log.Warn("the provider charged more than was reserved",
 			zap.String("request_id", string(r.Request)), zap.String("provider", r.Provider), zap.String("model", r.UpstreamModel),
 			zap.Int64("tokens", tokens), zap.Int64("reserved", reserved),
 			zap.Stringer("cost", cost), zap.Stringer("reserved_cost", reservedCost))
 	}
-	adm.accountant.networks.record(r.Day, r.Key, adm.current.Details.Client)
+	adm.accountant.clientNetworks.record(r.Day, r.Key, adm.currentAttempt.Details.Client)
 
-	p, err := adm.accountant.appendReceipt(settlementKind(r), journal.Replicated, r, adm.current.Details.Encode())
+	p, err := adm.accountant.appendReceipt(settlementKind(r), journal.Replicated, r, adm.currentAttempt.Details.Encode())
 	if err == nil {
-		adm.accountant.intents.remove(adm.reservation.ID)
+		adm.accountant.unfinishedAttempts.remove(adm.reservation.ID)
 	}
-	for _, settle := range adm.deferredSettlements {
+	for _, settle := range adm.deferredReservationReleases {
 		settle()
 	}
 	return p, err
@@ -102,29 +102,29 @@ var ErrSettled = errors.New("the request is already settled")
 
 // buildReceipt returns the receipt of the current attempt, which ended with res.
 func (adm *Admission) buildReceipt(res Result) *receipt.Receipt {
-	r := adm.current.Receipt
+	r := adm.currentAttempt.Receipt
 	r.Outcome = res.Outcome
 	r.Code = string(res.Code)
 	r.Status = res.Status
 	r.Estimated = res.Estimated
 	r.Suspect = res.Suspect
 	r.Unknown = res.Unknown
-	r.LatencyMS = time.Since(adm.current.Started).Milliseconds()
+	r.LatencyMS = time.Since(adm.currentAttempt.Started).Milliseconds()
 	r.FirstMS = res.FirstByte.Milliseconds()
 	r.Clamped = res.Clamped
 	r.ResponseHash = res.ResponseHash
-	r.Currency = adm.current.Currency
-	r.PriceBook = adm.current.PriceBook
+	r.Currency = adm.currentAttempt.Currency
+	r.PriceBook = adm.currentAttempt.PriceBook
 
 	switch {
 	case res.Unknown:
 		_, r.UpperBound = adm.accountant.limiter.Reserved(adm.reservation)
-		r.Unpriced = len(adm.current.Prices) == 0
+		r.Unpriced = len(adm.currentAttempt.Prices) == 0
 	case res.Usage != nil:
 		usage, plausible := res.Usage.Sanitized() // a receipt with implausible usage would be invalid
 		r.Usage = usage
 		r.Suspect = r.Suspect || !plausible
-		price := adm.current.Prices.Lookup(res.Tier, usage.InputTokens())
+		price := adm.currentAttempt.Prices.Lookup(res.Tier, usage.InputTokens())
 		r.Unpriced = price == nil && usage != (bulkhead.Usage{})
 		if price != nil {
 			r.Cost = price.Cost(usage)

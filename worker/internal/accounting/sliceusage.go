@@ -45,7 +45,7 @@ func (a *Accountant) RecordSliceUsage(
 		return fmt.Errorf("slice usage %.80q: %w", usage.ID, err)
 	}
 
-	if err := a.appendSliceReceipts(usage, template, split); err != nil {
+	if err := a.appendGPUSliceUsageReceipts(usage, template, split); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, durabilityTimeout)
@@ -56,8 +56,8 @@ func (a *Accountant) RecordSliceUsage(
 	return nil
 }
 
-// appendSliceReceipts appends receipts, based on template, for the part of usage that is not charged yet.
-func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template receipt.Receipt, split func(millis int64) []SliceShare) error {
+// appendGPUSliceUsageReceipts appends receipts, based on template, for the part of usage that is not charged yet.
+func (a *Accountant) appendGPUSliceUsageReceipts(usage control.SliceUsage, template receipt.Receipt, split func(millis int64) []SliceShare) error {
 	sequence, n, err := usage.ParseID()
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template rece
 	defer a.sliceBillingProgress.Unlock()
 
 	remaining := usage.Millis
-	last := a.sliceBillingProgress.lastBySequence[sequence]
+	last := a.sliceBillingProgress.lastChargedIntervalBySeries[sequence]
 	if n == last.number {
 		remaining -= last.chargedMillis
 	}
@@ -93,7 +93,7 @@ func (a *Accountant) appendSliceReceipts(usage control.SliceUsage, template rece
 // reproduces it. It is locked while such records are appended.
 type sliceBillingProgress struct {
 	sync.Mutex
-	lastBySequence map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
+	lastChargedIntervalBySeries map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
 }
 
 // chargedInterval is the newest interval of GPU slice usage, within one numbered sequence of intervals, that has a
@@ -113,12 +113,12 @@ func (p *sliceBillingProgress) add(r *receipt.Receipt) {
 	if err != nil {
 		return // cannot happen, because RecordSliceUsage has checked the ID
 	}
-	last := p.lastBySequence[sequence]
+	last := p.lastChargedIntervalBySeries[sequence]
 	if n > last.number {
 		last = chargedInterval{number: n}
 	}
 	last.chargedMillis += r.HeldMS
-	p.lastBySequence[sequence] = last
+	p.lastChargedIntervalBySeries[sequence] = last
 }
 
 // sliceProgressHeaderSize is the size of the fixed part of a journal.KindSliceProgress record:
@@ -140,7 +140,7 @@ func (p *sliceBillingProgress) replay(r journal.Record) error {
 		p.add(&rec)
 	}
 	if r.Kind == journal.KindSliceProgress && len(r.Data) > sliceProgressHeaderSize {
-		p.lastBySequence[string(r.Data[sliceProgressHeaderSize:])] = chargedInterval{
+		p.lastChargedIntervalBySeries[string(r.Data[sliceProgressHeaderSize:])] = chargedInterval{
 			number:        binary.BigEndian.Uint64(r.Data),
 			chargedMillis: int64(binary.BigEndian.Uint64(r.Data[8:])),
 		}
@@ -153,7 +153,7 @@ func (p *sliceBillingProgress) replay(r journal.Record) error {
 func (a *Accountant) writeSliceBillingProgress() error {
 	a.sliceBillingProgress.Lock()
 	defer a.sliceBillingProgress.Unlock()
-	for s, last := range a.sliceBillingProgress.lastBySequence {
+	for s, last := range a.sliceBillingProgress.lastChargedIntervalBySeries {
 		_, err := a.journal.Append(journal.KindSliceProgress, journal.Written, func(dst []byte, _ uint64) []byte {
 			for _, v := range [...]uint64{last.number, uint64(last.chargedMillis)} {
 				dst = binary.BigEndian.AppendUint64(dst, v)

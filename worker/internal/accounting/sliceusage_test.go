@@ -13,21 +13,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// sliceInterval returns the nth usage interval of a GPU slice, with the given duration.
-func sliceInterval(n int, millis int64) control.SliceUsage {
+// gpuSliceUsageInterval returns the nth usage interval of a GPU slice, with the given duration.
+func gpuSliceUsageInterval(n int, millis int64) control.SliceUsage {
 	return control.SliceUsage{
 		ID: fmt.Sprintf("n1/scoring/%d", n), Claim: "scoring", Model: "tiny", Profile: "1g.18gb", From: 1_700_000_000_000, Millis: millis,
 	}
 }
 
-// splitInHalves attributes half of the time to key_bot and treats the other half as idle time.
-func splitInHalves(millis int64) []SliceShare {
-	return []SliceShare{{botScope, millis / 2}, {Millis: millis - millis/2}}
+// splitTimeBetweenKeyAndIdle attributes half of the time to key_bot and treats the other half as idle time.
+func splitTimeBetweenKeyAndIdle(millis int64) []SliceShare {
+	return []SliceShare{{testKeyLimitScope, millis / 2}, {Millis: millis - millis/2}}
 }
 
 func (f *fixture) recordSliceUsage(usage control.SliceUsage) {
 	f.t.Helper()
-	if err := f.RecordSliceUsage(timeoutContext(f.t), usage, "2023-11-14", splitInHalves); err != nil {
+	if err := f.RecordSliceUsage(timeoutContext(f.t), usage, "2023-11-14", splitTimeBetweenKeyAndIdle); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -55,18 +55,18 @@ func chargedMillis(t *testing.T, j *journal.Journal) map[string]int64 {
 // The test simulates repeated crashes, with and without checkpoints, and sends every interval of GPU slice usage
 // again after each restart.
 func TestGPUSliceTimeIsChargedOnceDespiteCrashesAndResends(t *testing.T) {
-	for _, checkpoint := range checkpointVariants() {
+	for _, checkpoint := range checkpointTimingVariants() {
 		t.Run("checkpoint "+checkpoint, func(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			f := openFixture(t, dir, ledger)
-			f.recordSliceUsage(sliceInterval(1, 1001))
+			f.recordSliceUsage(gpuSliceUsageInterval(1, 1001))
 			if checkpoint == "before" || checkpoint == "both" {
 				f.mustCheckpoint()
 			}
-			f.recordSliceUsage(sliceInterval(2, 500))
+			f.recordSliceUsage(gpuSliceUsageInterval(2, 500))
 			// Write only the first receipt of an interval, as if the process had crashed before the second.
-			firstHalf := func(ms int64) []SliceShare { return splitInHalves(ms)[:1] }
-			if err := f.RecordSliceUsage(timeoutContext(t), sliceInterval(3, 900), "2023-11-14", firstHalf); err != nil {
+			firstHalf := func(ms int64) []SliceShare { return splitTimeBetweenKeyAndIdle(ms)[:1] }
+			if err := f.RecordSliceUsage(timeoutContext(t), gpuSliceUsageInterval(3, 900), "2023-11-14", firstHalf); err != nil {
 				t.Fatal(err)
 			}
 			if checkpoint == "after" || checkpoint == "both" {
@@ -76,14 +76,14 @@ func TestGPUSliceTimeIsChargedOnceDespiteCrashesAndResends(t *testing.T) {
 				dir = copyFilesAsAfterCrash(t, dir) // without Close, so there is no final checkpoint
 				f = openFixture(t, dir, ledger)
 				for n, ms := range []int64{1001, 500, 900} {
-					f.recordSliceUsage(sliceInterval(n+1, ms))
+					f.recordSliceUsage(gpuSliceUsageInterval(n+1, ms))
 				}
 				got := fmt.Sprint(chargedMillis(t, f.journal))
 				if want := "map[n1/scoring/1:1001 n1/scoring/2:500 n1/scoring/3:900]"; got != want {
 					t.Fatalf("restart %d: %s, want %s", restart, got, want)
 				}
 			}
-			f.commitAll()
+			f.commitReceiptsToLedger()
 			var sum int64
 			for _, r := range ledger.Rows() {
 				sum += r.HeldMS
@@ -101,19 +101,19 @@ func TestGPUSliceTimeIsChargedOnceDespiteCrashesAndResends(t *testing.T) {
 // An old interval of GPU slice usage that is sent again is not charged, even if the journal has deleted its receipts.
 func TestResentGPUSliceTimeIsNotChargedAgainAfterItsReceiptsAreDeleted(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	cfg := configIn(dir)
+	cfg := accountantConfigForDir(dir)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 1<<20
-	f := openWith(t, cfg, ledger)
-	f.recordSliceUsage(sliceInterval(7, 10))
+	f := openFixtureWithConfig(t, cfg, ledger)
+	f.recordSliceUsage(gpuSliceUsageInterval(7, 10))
 	f.fillUntilSegmentDeleted()
 	dir = copyFilesAsAfterCrash(t, dir)
 	f = openFixture(t, dir, ledger)
-	f.recordSliceUsage(sliceInterval(7, 10))
-	f.recordSliceUsage(sliceInterval(6, 99))
+	f.recordSliceUsage(gpuSliceUsageInterval(7, 10))
+	f.recordSliceUsage(gpuSliceUsageInterval(6, 99))
 	if got := chargedMillis(t, f.journal); len(got) != 0 {
 		t.Errorf("charged again: %v", got)
 	}
-	f.recordSliceUsage(sliceInterval(8, 5))
+	f.recordSliceUsage(gpuSliceUsageInterval(8, 5))
 	if got := chargedMillis(t, f.journal); got["n1/scoring/8"] != 5 {
 		t.Errorf("the next interval is not charged: %v", got)
 	}
@@ -126,27 +126,27 @@ func TestChargingGPUSliceTimeWaitsUntilReceiptsAreReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, replica := openReplicated(t, t.TempDir(), ledger, generousLimits(), "")
 		defer f.Close()
-		f.recordSliceUsage(sliceInterval(1, 100))
+		f.recordSliceUsage(gpuSliceUsageInterval(1, 100))
 		replica.PauseAcks()
-		if err := f.RecordSliceUsage(timeoutContext(t), sliceInterval(2, 50), "2023-11-14", splitInHalves); err == nil {
+		if err := f.RecordSliceUsage(timeoutContext(t), gpuSliceUsageInterval(2, 50), "2023-11-14", splitTimeBetweenKeyAndIdle); err == nil {
 			t.Fatal("RecordSliceUsage succeeded without acknowledgments")
 		}
 		replica.ResumeAcks()
-		f.recordSliceUsage(sliceInterval(2, 50))
+		f.recordSliceUsage(gpuSliceUsageInterval(2, 50))
 
 		successorDir := t.TempDir()
 		replica.WriteTo(filepath.Join(successorDir, "journal"))
 		next := openFixture(t, successorDir, ledger)
 		defer next.Close()
-		next.recordSliceUsage(sliceInterval(1, 100))
-		next.recordSliceUsage(sliceInterval(2, 50))
+		next.recordSliceUsage(gpuSliceUsageInterval(1, 100))
+		next.recordSliceUsage(gpuSliceUsageInterval(2, 50))
 		if got := fmt.Sprint(chargedMillis(t, next.journal)); got != "map[n1/scoring/1:100 n1/scoring/2:50]" {
 			t.Errorf("after the failover, the journal has %s", got)
 		}
 	})
 }
 
-func TestInvalidSliceUsageIsRejected(t *testing.T) {
+func TestInvalidGPUSliceUsageReportIsRejected(t *testing.T) {
 	f := openFixture(t, t.TempDir(), accountingtest.NewLedger(t))
 	for name, change := range map[string]func(*control.SliceUsage){
 		"no number":    func(h *control.SliceUsage) { h.ID = "n1/scoring/x" },
@@ -155,9 +155,9 @@ func TestInvalidSliceUsageIsRejected(t *testing.T) {
 		"long profile": func(h *control.SliceUsage) { h.Profile = fmt.Sprintf("%099d", 1) },
 		"negative":     func(h *control.SliceUsage) { h.Millis = -1 },
 	} {
-		h := sliceInterval(1, 10)
+		h := gpuSliceUsageInterval(1, 10)
 		change(&h)
-		if err := f.RecordSliceUsage(timeoutContext(t), h, "2023-11-14", splitInHalves); err == nil {
+		if err := f.RecordSliceUsage(timeoutContext(t), h, "2023-11-14", splitTimeBetweenKeyAndIdle); err == nil {
 			t.Errorf("%s: charged", name)
 		}
 	}

@@ -34,7 +34,7 @@ func (a *Accountant) recoverRecordsLostInFailover() {
 // recoverLostRecordsFile counts the usage in one file of journal records that were lost in a failover, and then
 // deletes the file.
 func (a *Accountant) recoverLostRecordsFile(name string) error {
-	found := a.unfinishedByLostRecordsFile[name]
+	found := a.unfinishedRequestsByImportFile[name]
 	if found == nil {
 		found = newUnfinishedRequests()
 	}
@@ -44,10 +44,10 @@ func (a *Accountant) recoverLostRecordsFile(name string) error {
 		err = nil
 	}
 	if err != nil { // for example a full disk; the remaining outcomes are read on the next try
-		a.unfinishedByLostRecordsFile[name] = found
+		a.unfinishedRequestsByImportFile[name] = found
 		return err
 	}
-	delete(a.unfinishedByLostRecordsFile, name)
+	delete(a.unfinishedRequestsByImportFile, name)
 
 	ctx, cancel := context.WithTimeout(context.Background(), durabilityTimeout)
 	defer cancel()
@@ -82,17 +82,17 @@ func (a *Accountant) recoverLostIntent(r journal.Record, found *unfinishedReques
 		return fmt.Errorf("truncated record %d: %w", r.Seq, err)
 	}
 
-	open := found.intents[attemptIDOf(&fallback)]
-	previous := found.betweenAttempts[string(fallback.Request)]
+	open := found.attemptsWithoutReceipt[attemptIDOf(&fallback)]
+	previous := found.awaitingRetryByRequestID[string(fallback.Request)]
 	switch {
 	case open != nil:
-		in.id, fallback.Final = open.reservationID, open.receipt.Final
-	case r.Kind == journal.KindExtend || fallback.Status == statusAwaitsReplicas || a.epochs.isAccounted(fallback.Epoch, fallback.Seq):
+		in.reservationID, fallback.Final = open.reservationID, open.receipt.Final
+	case r.Kind == journal.KindExtend || fallback.Status == statusAttemptAwaitsReplication || a.epochs.isAccounted(fallback.Epoch, fallback.Seq):
 		return nil
 	case previous != nil: // the request's next attempt takes over the tokens reserved for the previous one
-		in.id = previous.reservationID
+		in.reservationID = previous.reservationID
 	default:
-		in.id = a.limiter.NewID()
+		in.reservationID = a.limiter.NewID()
 		// If the record of the previous attempt survived the failover, recovery has already given the request its
 		// final receipt.
 		fallback.Final = fallback.Attempt <= 1
@@ -112,7 +112,7 @@ func (a *Accountant) recoverLostSettlement(r journal.Record, found *unfinishedRe
 	if err != nil {
 		return fmt.Errorf("truncated record %d: %w", r.Seq, err)
 	}
-	open := found.intents[attemptIDOf(&rec)]
+	open := found.attemptsWithoutReceipt[attemptIDOf(&rec)]
 	if open == nil {
 		return nil // recoverLostIntent has skipped the record that announced this attempt
 	}

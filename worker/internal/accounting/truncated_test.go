@@ -68,7 +68,7 @@ func openWithReplica(t testing.TB, dir string, ledger *accountingtest.Ledger, li
 // the one in the lost records, unless recovery had already recorded another. The limit counters must match the
 // journal.
 func TestRecordsLostInFailoverAreCountedOnceWhenDeliveredLater(t *testing.T) {
-	for seed := range uint64(fullOrShort(20, 3)) {
+	for seed := range uint64(countForTestMode(20, 3)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := &failoverScenario{
 				t: t, rng: rand.New(rand.NewPCG(seed, 7)), ledger: accountingtest.NewLedger(t), deliverOnlyOneFile: seed%4 == 0,
@@ -109,7 +109,7 @@ func (s *failoverScenario) run() {
 	}
 	f.Close()
 	for round := range 4 {
-		successorDir = s.runSuccessor(successorDir, round == 0)
+		successorDir = s.runWorkerAfterFailover(successorDir, round == 0)
 	}
 
 	f = openWithReplica(t, successorDir, s.ledger, nil)
@@ -132,7 +132,7 @@ func (s *failoverScenario) run() {
 	if len(all) != len(s.admittedIDs) {
 		t.Errorf("the journal has %d requests, want %d", len(all), len(s.admittedIDs))
 	}
-	f.commitAll()
+	f.commitReceiptsToLedger()
 }
 
 // serveRequests admits n requests, settles a random subset of them, and syncs the journal.
@@ -143,8 +143,8 @@ func (s *failoverScenario) serveRequests(f *fixture, n int) {
 
 	var running []*Admission
 	for range n {
-		adm := f.admit(newID())
-		s.admittedIDs[string(adm.current.Request)] = true
+		adm := f.admit(newRequestID())
+		s.admittedIDs[string(adm.currentAttempt.Request)] = true
 		running = append(running, adm)
 		if s.rng.IntN(3) == 0 {
 			continue
@@ -158,7 +158,7 @@ func (s *failoverScenario) serveRequests(f *fixture, n int) {
 		if err != nil && !errors.Is(err, errNotReplicated) && !errors.Is(err, context.Canceled) {
 			s.t.Fatal(err)
 		}
-		s.outputTokensByID[string(adm.current.Request)] = output
+		s.outputTokensByID[string(adm.currentAttempt.Request)] = output
 	}
 	if err := f.journal.Sync(timeoutContext(s.t)); err != nil {
 		s.t.Fatal(err)
@@ -171,10 +171,10 @@ func (s *failoverScenario) saveLostRecords(dir string) {
 	s.lostRecordFilesByName[name] = suffix
 }
 
-// runSuccessor simulates the worker that takes over the journal in dir. It imports a random subset of the files of
+// runWorkerAfterFailover simulates the worker that takes over the journal in dir. It imports a random subset of the files of
 // lost records and then crashes. It returns the directory from which the next worker starts, which sometimes lacks
 // the imported records.
-func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir string) {
+func (s *failoverScenario) runWorkerAfterFailover(dir string, serveRequests bool) (nextDir string) {
 	f := openWithReplica(s.t, dir, s.ledger, nil)
 	defer f.Close()
 	if serveRequests {
@@ -182,7 +182,7 @@ func (s *failoverScenario) runSuccessor(dir string, serveRequests bool) (nextDir
 	}
 	truncate := !s.deliverOnlyOneFile && s.rng.IntN(3) == 0
 	if !truncate && s.rng.IntN(2) == 0 {
-		f.commitAll() // lets the next replay start at the checkpoint
+		f.commitReceiptsToLedger() // lets the next replay start at the checkpoint
 	}
 	if s.rng.IntN(2) == 0 {
 		f.mustCheckpoint()
@@ -234,26 +234,26 @@ func TestRequestStillAwaitingReplicationAtFailoverIsNotCharged(t *testing.T) {
 
 // The list of each epoch's last counted record must fit into one journal record and survive encoding. Records of
 // epochs that are not in the list, for example because they are too old, are treated as already counted.
-func TestEpochHistoryFitsInOneRecordAndSurvivesEncoding(t *testing.T) {
+func TestHistoryOfJournalWritersFitsInOneRecordAndSurvivesEncoding(t *testing.T) {
 	var p epochHistory
-	for e := range uint64(maxEpochSpans + 10) {
+	for e := range uint64(maxEpochHistoryEntries + 10) {
 		p.begin(bulkhead.Epoch(2*e+1), 10*e+1)
 	}
-	p.markAccounted(bulkhead.Epoch(2*maxEpochSpans+1), 10*maxEpochSpans+14)
+	p.markAccounted(bulkhead.Epoch(2*maxEpochHistoryEntries+1), 10*maxEpochHistoryEntries+14)
 	b := p.appendTo(nil)
 	if len(b) > journal.MaxData {
 		t.Errorf("%d bytes do not fit a record", len(b))
 	}
 	var q epochHistory
-	q.replay(journal.Record{Kind: journal.KindEpochHistory, Data: b, Epoch: 2*maxEpochSpans + 19})
+	q.replay(journal.Record{Kind: journal.KindEpochHistory, Data: b, Epoch: 2*maxEpochHistoryEntries + 19})
 	for _, c := range []struct {
 		epoch bulkhead.Epoch
 		seq   uint64
 		has   bool
 	}{
-		{2*maxEpochSpans + 1, 10*maxEpochSpans + 14, true}, {2*maxEpochSpans + 1, 10*maxEpochSpans + 15, false},
-		{2*maxEpochSpans + 3, 10*maxEpochSpans + 20, true}, {2*maxEpochSpans + 3, 10*maxEpochSpans + 21, false},
-		{2*maxEpochSpans + 19, 1 << 40, true}, {1, 1 << 40, true}, {2 * maxEpochSpans, 1 << 40, true},
+		{2*maxEpochHistoryEntries + 1, 10*maxEpochHistoryEntries + 14, true}, {2*maxEpochHistoryEntries + 1, 10*maxEpochHistoryEntries + 15, false},
+		{2*maxEpochHistoryEntries + 3, 10*maxEpochHistoryEntries + 20, true}, {2*maxEpochHistoryEntries + 3, 10*maxEpochHistoryEntries + 21, false},
+		{2*maxEpochHistoryEntries + 19, 1 << 40, true}, {1, 1 << 40, true}, {2 * maxEpochHistoryEntries, 1 << 40, true},
 	} {
 		if q.isAccounted(c.epoch, c.seq) != c.has {
 			t.Errorf("isAccounted(%d, %d) = %t, want %t", c.epoch, c.seq, !c.has, c.has)
@@ -278,10 +278,10 @@ func TestRetriedRequestWithRecordsLostInFailoverGetsOneFinalReceipt(t *testing.T
 				}
 			}
 			reached(0)
-			adm := f.admit(newID())
+			adm := f.admit(newRequestID())
 			reached(1)
 			failed := Result{Outcome: bulkhead.Failed, Code: "upstream_unreachable", Status: 502}
-			if err := adm.NextAttempt(t.Context(), Plan{Attempt: adm.current}, failed); err != nil {
+			if err := adm.NextAttempt(t.Context(), Plan{Attempt: adm.currentAttempt}, failed); err != nil {
 				t.Fatal(err)
 			}
 			reached(2)

@@ -32,13 +32,13 @@ func TestInterruptedResponseCountsAllReservedTokensAgainstLimit(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir, dailyTokens := t.TempDir(), int64(40)
-			cfg := configIn(dir)
+			cfg := accountantConfigForDir(dir)
 			cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &dailyTokens}})
 			ledger := accountingtest.NewLedger(t)
-			f := openWith(t, cfg, ledger)
-			f.settle(f.admit(newID()), c.end)
+			f := openFixtureWithConfig(t, cfg, ledger)
+			f.settle(f.admit(newRequestID()), c.end)
 			fits := func(f *fixture) bool {
-				v := f.limiter.Reserve(newPlan(newID()).Limits)
+				v := f.limiter.Reserve(newPlan(newRequestID()).Limits)
 				if v.Reservation != nil {
 					f.limiter.Cancel(v.Reservation)
 				}
@@ -47,14 +47,14 @@ func TestInterruptedResponseCountsAllReservedTokensAgainstLimit(t *testing.T) {
 			if got := fits(f); got != c.fits {
 				t.Errorf("fits: %v", got)
 			}
-			f.commitAll()
+			f.commitReceiptsToLedger()
 			if row := ledger.Rows()[0]; row.InputTokens+row.OutputTokens != 7 {
 				t.Errorf("ledger row = %+v, want 7 tokens", row)
 			}
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if got := fits(openWith(t, cfg, ledger)); got != c.fits {
+			if got := fits(openFixtureWithConfig(t, cfg, ledger)); got != c.fits {
 				t.Errorf("after a restart, fits: %v", got)
 			}
 		})
@@ -63,13 +63,13 @@ func TestInterruptedResponseCountsAllReservedTokensAgainstLimit(t *testing.T) {
 
 // A stream that needs more output tokens than it has reserved gets the tokens that finished requests release, ahead
 // of the queued requests. It is cut off only if those tokens are not enough.
-func TestRunningStreamGetsFreedTokensBeforeQueuedRequests(t *testing.T) {
-	cfg, dailyTokens := configIn(t.TempDir()), int64(100)
+func TestRunningStreamGetsFreedTokenQuotaBeforeQueuedRequests(t *testing.T) {
+	cfg, dailyTokens := accountantConfigForDir(t.TempDir()), int64(100)
 	cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &dailyTokens}})
-	f := openWith(t, cfg, accountingtest.NewLedger(t))
-	stream := f.admit(newID()) // each request reserves 30 tokens
-	other := f.admit(newID())
-	third := f.admit(newID())
+	f := openFixtureWithConfig(t, cfg, accountingtest.NewLedger(t))
+	stream := f.admit(newRequestID()) // each request reserves 30 tokens
+	other := f.admit(newRequestID())
+	third := f.admit(newRequestID())
 	if !stream.TryExtend(30) || stream.TryExtend(45) {
 		t.Fatal("TryExtend must grant the remaining 10 tokens and refuse 25")
 	}
@@ -78,7 +78,7 @@ func TestRunningStreamGetsFreedTokensBeforeQueuedRequests(t *testing.T) {
 	for f.queue.Len() == 0 {
 		runtime.Gosched()
 	}
-	go func() { admitted <- f.admit(newID()) }()
+	go func() { admitted <- f.admit(newRequestID()) }()
 	for f.queue.Len() == 1 {
 		runtime.Gosched()
 	}

@@ -60,10 +60,10 @@ type Registry struct {
 	cfg             Config
 	builtInAdapters map[string]provider.Adapter // by adapter name; read-only
 
-	mu                sync.Mutex
-	closed            bool
-	pluginsByProvider map[string]*plugin // by provider name
-	tasks             sync.WaitGroup     // goroutines that start or stop plugins
+	mu                   sync.Mutex
+	closed               bool
+	pluginsByProvider    map[string]*plugin // by provider name
+	pluginStartStopTasks sync.WaitGroup     // goroutines that start or stop plugins
 }
 
 // plugin is the plugin of one provider. It may still be starting.
@@ -127,7 +127,7 @@ func (r *Registry) ensurePlugin(p *control.Provider) (*plugin, error) {
 
 	pl := &plugin{binaryDigest: p.Digest, startedAt: time.Now(), ready: make(chan struct{})}
 	r.pluginsByProvider[p.Name] = pl
-	r.tasks.Go(func() {
+	r.pluginStartStopTasks.Go(func() {
 		defer close(pl.ready)
 		if old != nil {
 			old.stop()
@@ -201,7 +201,7 @@ func (r *Registry) Retain(providers []control.Provider) {
 	for name, pl := range r.pluginsByProvider {
 		if !retained[name] {
 			delete(r.pluginsByProvider, name)
-			r.tasks.Go(pl.stop)
+			r.pluginStartStopTasks.Go(pl.stop)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (r *Registry) Close() {
 	r.mu.Unlock()
 
 	r.Retain(nil)
-	r.tasks.Wait()
+	r.pluginStartStopTasks.Wait()
 }
 
 // isRestartDue reports whether the plugin failed to start at least restartDelay ago.

@@ -94,7 +94,7 @@ func (s *fakeBroker) KillPlugin(_ context.Context, id uint64) error {
 	return nil
 }
 
-func (s *fakeBroker) count() (starts, running int) {
+func (s *fakeBroker) countPluginProcesses() (starts, running int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.startedProviders), len(s.processesByID)
@@ -111,7 +111,7 @@ func newRegistry(t *testing.T) (*Registry, *fakeBroker) {
 	r := New(Config{Broker: s, TempDir: filepath.Join(dir, "tmp"), Log: zap.NewNop()})
 	t.Cleanup(func() {
 		r.Close()
-		if _, n := s.count(); n != 0 {
+		if _, n := s.countPluginProcesses(); n != 0 {
 			t.Errorf("%d plugins outlive the registry", n)
 		}
 		if err := os.RemoveAll(dir); err != nil {
@@ -152,11 +152,11 @@ func TestBuiltInAdaptersStartNoPluginProcess(t *testing.T) {
 			t.Errorf("%s is %s", name, a.Info().Name)
 		}
 	}
-	if n, _ := s.count(); n != 0 {
+	if n, _ := s.countPluginProcesses(); n != 0 {
 		t.Errorf("%d processes for adapters that are linked in", n)
 	}
 	mustTranslate(t, r, &control.Provider{Name: "p", Adapter: "echo", Plugin: true, Digest: "d1"})
-	if n, _ := s.count(); n != 1 {
+	if n, _ := s.countPluginProcesses(); n != 1 {
 		t.Errorf("%d processes for one plugin", n)
 	}
 }
@@ -172,32 +172,32 @@ func TestConcurrentRequestsStartOnePluginPerProvider(t *testing.T) {
 		})
 	}
 	running.Wait()
-	if n, _ := s.count(); n != 1 {
+	if n, _ := s.countPluginProcesses(); n != 1 {
 		t.Errorf("%d starts for one provider", n)
 	}
 	mustTranslate(t, r, pluginProvider("b", "d1"))
-	if n, alive := s.count(); n != 2 || alive != 2 {
+	if n, alive := s.countPluginProcesses(); n != 2 || alive != 2 {
 		t.Errorf("%d starts, %d run, for two providers", n, alive)
 	}
 }
 
-func TestPluginStopsWhenDigestChangesOrProviderIsRemoved(t *testing.T) {
+func TestPluginStopsWhenItsBinaryChangesOrProviderIsRemoved(t *testing.T) {
 	r, s := newRegistry(t)
 	old := mustTranslate(t, r, pluginProvider("a", "d1"))
 	if mustTranslate(t, r, pluginProvider("a", "d2")) == old {
 		t.Error("a new digest got the old plugin")
 	}
-	if n, alive := s.count(); n != 2 || alive != 1 {
+	if n, alive := s.countPluginProcesses(); n != 2 || alive != 1 {
 		t.Errorf("%d starts, %d run", n, alive)
 	}
 	r.Retain([]control.Provider{*pluginProvider("a", "d2")})
 	mustTranslate(t, r, pluginProvider("a", "d2"))
-	if n, _ := s.count(); n != 2 {
+	if n, _ := s.countPluginProcesses(); n != 2 {
 		t.Error("a provider that was kept started again")
 	}
 	r.Retain(nil)
 	r.Close()
-	if _, alive := s.count(); alive != 0 {
+	if _, alive := s.countPluginProcesses(); alive != 0 {
 		t.Errorf("%d run after their providers went", alive)
 	}
 }
@@ -221,12 +221,12 @@ func TestDeadPluginIsStartedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n, alive := s.count(); n != 2 || alive != 1 {
+	if n, alive := s.countPluginProcesses(); n != 2 || alive != 1 {
 		t.Errorf("%d starts, %d run", n, alive)
 	}
 }
 
-func TestFailedStartIsRetriedOnlyAfterDelay(t *testing.T) {
+func TestFailedPluginStartIsRetriedOnlyAfterDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeBroker{startErr: errors.New("no such file")}
 		r := New(Config{Broker: s, TempDir: t.TempDir(), Log: zap.NewNop()})
@@ -237,7 +237,7 @@ func TestFailedStartIsRetriedOnlyAfterDelay(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if n, _ := s.count(); n != want {
+			if n, _ := s.countPluginProcesses(); n != want {
 				t.Errorf("%d starts, want %d", n, want)
 			}
 			time.Sleep(restartDelay)
@@ -253,7 +253,7 @@ func TestClosedRegistryStartsNoPlugins(t *testing.T) {
 	if _, err := r.Adapter(testContext(t), pluginProvider("a", "d1")); bulkhead.AsError(err).Kind != bulkhead.Upstream {
 		t.Errorf("after Close: %v", err)
 	}
-	if n, alive := s.count(); n != 1 || alive != 0 {
+	if n, alive := s.countPluginProcesses(); n != 1 || alive != 0 {
 		t.Errorf("%d starts, %d run", n, alive)
 	}
 	gone, cancel := context.WithCancel(t.Context())

@@ -44,7 +44,7 @@ func (e *Base64Encoder) Feed(chunk []byte) []byte {
 				out = e.startVector(out, c)
 			}
 		default:
-			e.advanceMatch(c, isSpace)
+			e.matchEmbeddingPrefixByte(c, isSpace)
 			// Hold back "[" until the next byte shows whether numbers follow.
 			if e.matchedPrefixLen < len(embeddingArrayPrefix) {
 				out = append(out, c)
@@ -54,8 +54,8 @@ func (e *Base64Encoder) Feed(chunk []byte) []byte {
 	return out
 }
 
-// advanceMatch compares c with the next byte of embeddingArrayPrefix.
-func (e *Base64Encoder) advanceMatch(c byte, isSpace bool) {
+// matchEmbeddingPrefixByte compares c with the next byte of embeddingArrayPrefix.
+func (e *Base64Encoder) matchEmbeddingPrefixByte(c byte, isSpace bool) {
 	switch {
 	case c == embeddingArrayPrefix[e.matchedPrefixLen]:
 		e.matchedPrefixLen++

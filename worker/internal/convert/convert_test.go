@@ -30,7 +30,7 @@ func event(data string) string { return "data: " + data + "\n\n" }
 
 const doneEvent = "data: [DONE]\n\n"
 
-func TestFromStreamMergesChunks(t *testing.T) {
+func TestStreamedChunksAreMergedIntoOneResponse(t *testing.T) {
 	const head = `"id":"c1","object":"chat.completion.chunk","created":1,"model":"m"`
 	for _, tc := range []struct {
 		endpoint     bulkhead.Endpoint
@@ -165,7 +165,7 @@ func TestConvertingInvalidResponseFails(t *testing.T) {
 	}
 }
 
-func TestEndAndAbridgedCopyOfJSONDocumentDoNotDependOnChunking(t *testing.T) {
+func TestJSONDocumentEndDetectionAndShorteningAreIndependentOfChunkSize(t *testing.T) {
 	long := strings.Repeat(`\\\"x`, 2000)
 	list := strings.Repeat(`{"embedding":[0.1,-2e-5],"s":"],"},`, 4000)
 	for _, tc := range []struct{ in, outline string }{

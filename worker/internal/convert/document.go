@@ -22,15 +22,15 @@ type Document struct {
 	inString bool
 	escaped  bool // the previous byte was an unescaped backslash
 
-	outline       []byte
-	stringBytes   int  // length of the current string so far
-	skippingArray bool // the rest of the current array is left out of the abridged copy (see Outline)
+	abridgedCopy       []byte
+	currentStringBytes int  // length of the current string so far
+	skippingArray      bool // the rest of the current array is left out of the abridged copy (see Outline)
 }
 
 // Outline returns an abridged copy of the document. It has all members, but long strings are
 // truncated, and arrays directly below the top level may lack their last elements. Its size depends
 // on the number of members, not on their length.
-func (d *Document) Outline() []byte { return d.outline }
+func (d *Document) Outline() []byte { return d.abridgedCopy }
 
 // Feed consumes the next chunk. It returns how many of its bytes belong to the document, and
 // whether they complete it.
@@ -46,7 +46,7 @@ func (d *Document) Feed(chunk []byte) (n int, complete bool) {
 		closes := false
 		switch c {
 		case '"':
-			d.inString, d.stringBytes = true, 0
+			d.inString, d.currentStringBytes = true, 0
 		case '{', '[':
 			d.depth++
 			if d.depth == 2 {
@@ -59,12 +59,12 @@ func (d *Document) Feed(chunk []byte) (n int, complete bool) {
 				d.skippingArray = false
 			}
 		case ',':
-			if d.depth == 2 && d.inArray && len(d.outline) > abridgeArraysAboveBytes {
+			if d.depth == 2 && d.inArray && len(d.abridgedCopy) > abridgeArraysAboveBytes {
 				d.skippingArray = true
 			}
 		}
 
-		d.appendOutline(chunk[n-1 : n])
+		d.appendToAbridgedCopy(chunk[n-1 : n])
 		if closes && d.depth == 0 {
 			return n, true
 		}
@@ -91,22 +91,22 @@ func (d *Document) feedString(chunk []byte) int {
 		ends, d.escaped = false, false
 	}
 
-	d.appendOutline(chunk[:min(n, max(maxAbridgedStringBytes-d.stringBytes, 0))])
-	d.stringBytes += n
+	d.appendToAbridgedCopy(chunk[:min(n, max(maxAbridgedStringBytes-d.currentStringBytes, 0))])
+	d.currentStringBytes += n
 	if !ends {
 		return n
 	}
 
-	if d.stringBytes > maxAbridgedStringBytes && d.KeepOutline && !d.skippingArray {
-		d.outline = bytes.TrimRight(d.outline, `\`) // the truncation may have split an escape sequence
+	if d.currentStringBytes > maxAbridgedStringBytes && d.KeepOutline && !d.skippingArray {
+		d.abridgedCopy = bytes.TrimRight(d.abridgedCopy, `\`) // the truncation may have split an escape sequence
 	}
 	d.inString = false
-	d.appendOutline(chunk[n : n+1])
+	d.appendToAbridgedCopy(chunk[n : n+1])
 	return n + 1
 }
 
-func (d *Document) appendOutline(b []byte) {
+func (d *Document) appendToAbridgedCopy(b []byte) {
 	if d.KeepOutline && !d.skippingArray {
-		d.outline = append(d.outline, b...)
+		d.abridgedCopy = append(d.abridgedCopy, b...)
 	}
 }

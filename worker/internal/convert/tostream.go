@@ -53,7 +53,7 @@ type eventWriter struct {
 func (w *eventWriter) writeCompletion(completion []byte, includeUsage bool) {
 	var choices [][]byte
 	eachElement(completion, "choices", func(_ string, choice []byte) {
-		choices = append(choices, toChunkChoice(choice))
+		choices = append(choices, toStreamingChoice(choice))
 	})
 
 	envelope := withMembers(completion, "choices", "[]", "usage", "null")
@@ -68,9 +68,9 @@ func (w *eventWriter) writeCompletion(completion []byte, includeUsage bool) {
 	w.buf.WriteString("data: [DONE]\n\n")
 }
 
-// toChunkChoice turns the message of a chat choice into a delta. The choice of a text completion
+// toStreamingChoice turns the message of a chat choice into a delta. The choice of a text completion
 // already has the form of a chunk.
-func toChunkChoice(choice []byte) []byte {
+func toStreamingChoice(choice []byte) []byte {
 	message := rawjson.Find(choice, "message")
 	if message == nil {
 		return choice

@@ -50,16 +50,16 @@ type worker struct {
 	applySandbox    func(control.Sandbox) ([]control.Layer, error) // enters the sandbox
 	openSockets     func() (sockets, error)
 	openReplicaConn func() (io.ReadWriteCloser, error) // called only if the journal has replicas
-	mapLease        func() (*lease.Page, error)        // called before the sandbox is entered
+	mmapNodeLease   func() (*lease.Page, error)        // called before the sandbox is entered
 	disk            journal.FS                         // nil for the real file system
 
-	start       control.Start
-	log         *zap.Logger
-	signingKey  ed25519.PrivateKey // signs receipt batches; generated for each process
-	lease       *lease.Page
-	accountant  *accounting.Accountant // nil until the Serve message
-	responseIDs *call.ResponseIDCodec  // nil until the Serve message
-	service     *service               // nil until the Serve message, and again after drain
+	startMessage    control.Start
+	log             *zap.Logger
+	signingKey      ed25519.PrivateKey // signs receipt batches; generated for each process
+	lease           *lease.Page
+	accountant      *accounting.Accountant // nil until the Serve message
+	responseIDCodec *call.ResponseIDCodec  // nil until the Serve message
+	service         *service               // nil until the Serve message, and again after drain
 
 	background sync.WaitGroup
 }
@@ -72,7 +72,7 @@ func Run() int {
 		applySandbox:    func(s control.Sandbox) ([]control.Layer, error) { return sandbox.Apply(s, sandbox.Worker) },
 		openSockets:     inheritedSockets,
 		openReplicaConn: func() (io.ReadWriteCloser, error) { return os.NewFile(control.FDReplica, "replica"), nil },
-		mapLease:        mapInheritedLease,
+		mmapNodeLease:   mmapInheritedNodeLease,
 	}
 	return w.run()
 }
@@ -93,9 +93,9 @@ func (w *worker) run() int {
 	return 0
 }
 
-// mapInheritedLease maps the shared memory page in which the supervisor publishes when this node's lease to serve
+// mmapInheritedNodeLease maps the shared memory page in which the supervisor publishes when this node's lease to serve
 // requests expires. The process inherits the page as control.FDLease.
-func mapInheritedLease() (*lease.Page, error) {
+func mmapInheritedNodeLease() (*lease.Page, error) {
 	f := os.NewFile(control.FDLease, "lease")
 	defer f.Close()
 	return lease.Map(f)
@@ -119,11 +119,11 @@ func (w *worker) startAndServe() error {
 		return err
 	}
 	var err error
-	if w.lease, err = w.mapLease(); err != nil {
+	if w.lease, err = w.mmapNodeLease(); err != nil {
 		return newFatalError("lease", err)
 	}
 	defer w.lease.Close() // runs after drain, when no request can read the page anymore
-	layers, err := w.applySandbox(w.start.Sandbox)
+	layers, err := w.applySandbox(w.startMessage.Sandbox)
 	if err != nil {
 		return newFatalError("missing_layer", err)
 	}
@@ -150,12 +150,12 @@ func (w *worker) receiveStart() error {
 	if t != control.TypeStart {
 		return fmt.Errorf("first message has type %d instead of Start", t)
 	}
-	if w.start, err = control.Decode[control.Start](raw); err != nil {
+	if w.startMessage, err = control.Decode[control.Start](raw); err != nil {
 		return fmt.Errorf("decode start: %w", err)
 	}
-	w.log = newLogger(w.start.Tuning.LogLevel)
+	w.log = newLogger(w.startMessage.Tuning.LogLevel)
 	// Leave headroom, so that the garbage collector runs before the kernel enforces the memory limit.
-	debug.SetMemoryLimit(cmp.Or(w.start.Tuning.MemoryBytes, defaultMemory) / 3 * 2)
+	debug.SetMemoryLimit(cmp.Or(w.startMessage.Tuning.MemoryBytes, defaultMemory) / 3 * 2)
 	return nil
 }
 
@@ -170,18 +170,18 @@ func (w *worker) openAccountant(replicated bool) error {
 		}
 	}
 
-	dir := sandbox.DataPath(w.start.Sandbox, sandbox.Worker)
-	tuning := w.start.Tuning
+	dir := sandbox.DataPath(w.startMessage.Sandbox, sandbox.Worker)
+	tuning := w.startMessage.Tuning
 	accountant, err := accounting.Open(accounting.Config{
-		Tenant: w.start.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "requestlog"),
-		DataKey: w.start.DataKey, SegmentBytes: tuning.SegmentBytes, MaxBytes: tuning.MaxJournalBytes, MinFree: tuning.MinFreeBytes,
+		Tenant: w.startMessage.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "requestlog"),
+		DataKey: w.startMessage.DataKey, SegmentBytes: tuning.SegmentBytes, MaxBytes: tuning.MaxJournalBytes, MinFree: tuning.MinFreeBytes,
 		ReplayBytes: tuning.MaxJournalBytes / 4, QueueLen: tuning.QueueLen,
-		TenantConfig: &w.start.TenantConfig, ReplicaConn: replicaConn, FS: w.disk, Log: w.log,
+		TenantConfig: &w.startMessage.TenantConfig, ReplicaConn: replicaConn, FS: w.disk, Log: w.log,
 	})
 	if err == nil {
-		w.responseIDs, err = call.NewResponseIDCodec(w.start.DataKey, w.start.Tenant)
+		w.responseIDCodec, err = call.NewResponseIDCodec(w.startMessage.DataKey, w.startMessage.Tenant)
 	}
-	clear(w.start.DataKey)
+	clear(w.startMessage.DataKey)
 	switch {
 	case errors.Is(err, accounting.ErrDamaged):
 		return newFatalError("log_damaged", err)
@@ -344,9 +344,9 @@ func (w *worker) handleRootCAs(raw []byte) error {
 	if err != nil {
 		return fmt.Errorf("decode root certificates: %w", err)
 	}
-	w.start.CABundle = m.CABundle
+	w.startMessage.CABundle = m.CABundle
 	if w.service != nil {
-		w.service.pool.SetRoots(certPool(m.CABundle))
+		w.service.upstreamConnPool.SetRoots(certPool(m.CABundle))
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func TestWorkerServesDrainsAndRestarts(t *testing.T) {
 		for range 3 {
 			sup.mustChat("one two three")
 		}
-		next := sup.start.TenantConfig
+		next := sup.startMessage.TenantConfig
 		next.Rev = 7
 		sup.send(control.TypeTenantConfig, next)
 		if a := decode[control.TenantConfigApplied](t, sup.expectMessage(control.TypeTenantConfigApplied)); a.Rev != 7 {
@@ -52,7 +52,7 @@ func TestWorkerServesDrainsAndRestarts(t *testing.T) {
 
 // The worker sends a Status message when the health of a route target (a provider's model) changes, and at no other
 // time.
-func TestWorkerSendsStatusOnlyWhenUpstreamHealthChanges(t *testing.T) {
+func TestWorkerReportsStatusToSupervisorOnlyWhenProviderHealthChanges(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 	sup.startServing()
 	sup.mustChat("a")
@@ -119,7 +119,7 @@ func TestLogQueryParametersFilterOrAreRejected(t *testing.T) {
 	}
 }
 
-func TestUnexpectedMessageStopsWorker(t *testing.T) {
+func TestUnexpectedSupervisorMessageStopsWorker(t *testing.T) {
 	type step struct {
 		kind control.Type
 		v    any
@@ -152,10 +152,10 @@ func TestUnexpectedMessageStopsWorker(t *testing.T) {
 	// These messages are valid only after Serve.
 	for _, k := range []control.Type{control.TypeTenantConfig, control.TypeAck} {
 		sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
-		sup.send(control.TypeStart, sup.start)
+		sup.send(control.TypeStart, sup.startMessage)
 		sup.expectMessage(control.TypeHello)
 		if k == control.TypeTenantConfig {
-			sup.send(k, sup.start.TenantConfig)
+			sup.send(k, sup.startMessage.TenantConfig)
 		} else {
 			sup.send(k, control.Ack{Seq: 1})
 		}
@@ -189,7 +189,7 @@ func TestStartupFailureReportsReason(t *testing.T) {
 	})
 	t.Run("lost journal", func(t *testing.T) {
 		sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
-		sup.send(control.TypeStart, sup.start)
+		sup.send(control.TypeStart, sup.startMessage)
 		sup.publicKey = decode[control.Hello](t, sup.expectMessage(control.TypeHello)).PublicKey
 		serve := sup.ledger.BeginWith(sup.publicKey)
 		serve.AppliedSeq = 5
@@ -199,7 +199,7 @@ func TestStartupFailureReportsReason(t *testing.T) {
 	t.Run("full disk", func(t *testing.T) {
 		sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
 		sup.disk.SetFull(true)
-		sup.start.Tuning.MinFreeBytes = 1
+		sup.startMessage.Tuning.MinFreeBytes = 1
 		sup.handshake()
 		sup.expectFatal("low_disk")
 	})
@@ -208,9 +208,9 @@ func TestStartupFailureReportsReason(t *testing.T) {
 		conn := control.NewConn(fileConn(t, socks.testEnd))
 		defer conn.Close()
 		w := &worker{
-			control:      control.NewConn(fileConn(t, socks.workerEnd)),
-			mapLease:     func() (*lease.Page, error) { return nil, nil },
-			applySandbox: func(control.Sandbox) ([]control.Layer, error) { return nil, errors.New("no landlock") },
+			control:       control.NewConn(fileConn(t, socks.workerEnd)),
+			mmapNodeLease: func() (*lease.Page, error) { return nil, nil },
+			applySandbox:  func(control.Sandbox) ([]control.Layer, error) { return nil, errors.New("no landlock") },
 		}
 		defer w.control.Close()
 		if err := conn.Send(control.TypeStart, control.Start{Tenant: "acme"}); err != nil {
@@ -240,8 +240,8 @@ func TestRequestsFinishAfterSupervisorExits(t *testing.T) {
 	next := startWorker(t, dir, ledger)
 	next.startServing()
 	next.drain()
-	if next.committedReceipts != 1 || next.sums.Served != 1 {
-		t.Errorf("%d receipts: %+v", next.committedReceipts, next.sums)
+	if next.committedReceipts != 1 || next.committedUsageTotals.Served != 1 {
+		t.Errorf("%d receipts: %+v", next.committedReceipts, next.committedUsageTotals)
 	}
 }
 
@@ -267,8 +267,8 @@ func TestDrainCancelsRequestsAtDeadline(t *testing.T) {
 	if sup.committedReceipts != n {
 		t.Fatalf("%d receipts, want %d", sup.committedReceipts, n)
 	}
-	if all := int64(n); sup.sums.Requests != all || sup.sums.Canceled != all || sup.sums.Unknown != 0 || sup.sums.OutputTokens != 2*all {
-		t.Errorf("sums %+v", sup.sums)
+	if all := int64(n); sup.committedUsageTotals.Requests != all || sup.committedUsageTotals.Canceled != all || sup.committedUsageTotals.Unknown != 0 || sup.committedUsageTotals.OutputTokens != 2*all {
+		t.Errorf("sums %+v", sup.committedUsageTotals)
 	}
 }
 
@@ -310,8 +310,8 @@ func TestRequestCounterWaitsForAllRequests(t *testing.T) {
 func TestGPUSliceTimeIsBilledWithSignedReceipts(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	sup := startWorker(t, dir, ledger)
-	for i := range sup.start.TenantConfig.Providers {
-		sup.start.TenantConfig.Providers[i].Hosted = true
+	for i := range sup.startMessage.TenantConfig.Providers {
+		sup.startMessage.TenantConfig.Providers[i].Hosted = true
 	}
 	sup.startServing()
 	resp := sup.startStream("one two three [[echo delay=50ms]]")

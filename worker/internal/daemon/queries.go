@@ -32,7 +32,7 @@ func newQueryHandler(accountant *accounting.Accountant, log *zap.Logger) http.Ha
 	s := &queryServer{accountant: accountant, log: log}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /logs", s.serveLogs)
-	mux.HandleFunc("POST /flush", s.serveFlush)
+	mux.HandleFunc("POST /flush", s.serveFlushReceipts)
 	mux.HandleFunc("GET /client-networks", s.serveClientNetworks)
 	mux.HandleFunc("GET /limits", s.serveLimits)
 	mux.HandleFunc("GET /receipts", s.serveReceipts)
@@ -67,9 +67,9 @@ func (s *queryServer) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveFlush starts sending all pending receipts to the ledger, and responds with the journal sequence number of
+// serveFlushReceipts starts sending all pending receipts to the ledger, and responds with the journal sequence number of
 // the last one.
-func (s *queryServer) serveFlush(w http.ResponseWriter, _ *http.Request) {
+func (s *queryServer) serveFlushReceipts(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprint(w, s.accountant.FlushReceipts())
 }
 

@@ -15,8 +15,8 @@ func TestWorkerReplicatesJournalForFailover(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	sup := startWorker(t, dir, ledger)
 	replica, conn := accountingtest.NewReplica(t, filepath.Join(dir, "journal"))
-	sup.replica = conn
-	sup.send(control.TypeStart, sup.start)
+	sup.workerReplicationConn = conn
+	sup.send(control.TypeStart, sup.startMessage)
 	sup.publicKey = decode[control.Hello](t, sup.expectMessage(control.TypeHello)).PublicKey
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
 		t.Fatalf("data directory before Serve = %v, %v; want it empty", left, err)
@@ -46,7 +46,7 @@ func TestWorkerReplicatesJournalForFailover(t *testing.T) {
 
 func TestWorkerExitsCleanlyIfShutDownBeforeItServes(t *testing.T) {
 	sup := startWorker(t, t.TempDir(), accountingtest.NewLedger(t))
-	sup.send(control.TypeStart, sup.start)
+	sup.send(control.TypeStart, sup.startMessage)
 	sup.expectMessage(control.TypeHello)
 	sup.send(control.TypeDrain, control.Drain{})
 	sup.expectMessage(control.TypeDrained)

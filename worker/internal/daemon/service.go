@@ -32,10 +32,10 @@ const (
 	defaultReceiptInterval = time.Second
 )
 
-// bodyMemoryDivisor sets the fraction of the worker's memory that request and response bodies may use. The
+// workerMemoryToBodyBudgetRatio sets the fraction of the worker's memory that request and response bodies may use. The
 // fraction is small because each body is held both as received and as sent upstream, garbage doubles that
 // again, and one request may exceed the budget.
-const bodyMemoryDivisor = 12
+const workerMemoryToBodyBudgetRatio = 12
 
 // shutdownReceiptTimeout limits how long a shutdown waits for canceled requests to write their receipts.
 const shutdownReceiptTimeout = 5 * time.Second
@@ -43,12 +43,12 @@ const shutdownReceiptTimeout = 5 * time.Second
 // service holds the servers, connections and background tasks that run between Serve and the drain.
 type service struct {
 	worker            *worker
-	caller            *call.Caller
+	providerCaller    *call.Caller
 	runningRequests   requestCounter
 	requestServer     *http.Server
 	queryHTTPServer   *http.Server
 	broker            *control.Broker
-	pool              *upstream.Pool
+	upstreamConnPool  *upstream.Pool
 	adapters          *adapters.Registry
 	sliceBillingTasks sync.WaitGroup // goroutines started by chargeSliceUsage
 	stop              chan struct{}  // closed to stop sendReceipts and sendStatus
@@ -82,21 +82,21 @@ func newService(w *worker) (*service, error) {
 		return nil, err
 	}
 	s := &service{worker: w, broker: control.NewBroker(socks.broker), stop: make(chan struct{}), stopped: make(chan struct{})}
-	s.pool = upstream.New(s.broker, w.lease, certPool(w.start.CABundle))
+	s.upstreamConnPool = upstream.New(s.broker, w.lease, certPool(w.startMessage.CABundle))
 	s.adapters = adapters.New(adapters.Config{
-		Broker: s.broker, TempDir: filepath.Join(sandbox.DataPath(w.start.Sandbox, sandbox.Worker), "tmp"),
-		SocketDir: pluginSocketDir(w.start.Sandbox), Log: w.log,
+		Broker: s.broker, TempDir: filepath.Join(sandbox.DataPath(w.startMessage.Sandbox, sandbox.Worker), "tmp"),
+		SocketDir: pluginSocketDir(w.startMessage.Sandbox), Log: w.log,
 	})
-	tuning := w.start.Tuning
-	s.caller = call.New(call.Config{
-		Tenant:         w.start.Tenant,
-		TenantConfig:   &w.start.TenantConfig,
+	tuning := w.startMessage.Tuning
+	s.providerCaller = call.New(call.Config{
+		Tenant:         w.startMessage.Tenant,
+		TenantConfig:   &w.startMessage.TenantConfig,
 		Accountant:     w.accountant,
 		Adapters:       s.adapters,
-		Upstreams:      s.pool,
-		ResponseIDs:    w.responseIDs,
+		Upstreams:      s.upstreamConnPool,
+		ResponseIDs:    w.responseIDCodec,
 		MaxBodyBytes:   cmp.Or(tuning.MaxBodyBytes, defaultMaxBody),
-		MaxMemoryBytes: cmp.Or(tuning.MemoryBytes, defaultMemory) / bodyMemoryDivisor,
+		MaxMemoryBytes: cmp.Or(tuning.MemoryBytes, defaultMemory) / workerMemoryToBodyBudgetRatio,
 		QueueTimeout:   cmp.Or(tuning.QueueTimeout, defaultQueueTimeout),
 		KeepAlive:      cmp.Or(tuning.KeepAlive, defaultKeepAlive),
 		ReportMetrics:  tuning.ReportMetrics,
@@ -105,7 +105,7 @@ func newService(w *worker) (*service, error) {
 
 	errorLog := zap.NewStdLog(w.log.Named("http"))
 	s.requestServer = &http.Server{
-		Handler:        s.runningRequests.wrap(serve.New(s.caller, w.log)),
+		Handler:        s.runningRequests.wrap(serve.New(s.providerCaller, w.log)),
 		ErrorLog:       errorLog,
 		MaxHeaderBytes: 64 << 10,
 	}
@@ -127,17 +127,17 @@ func (s *service) startServer(srv *http.Server, l net.Listener) {
 }
 
 func (s *service) setTenantConfig(cfg *control.TenantConfig) {
-	s.caller.SetTenantConfig(cfg)
+	s.providerCaller.SetTenantConfig(cfg)
 	s.adapters.Retain(cfg.Providers)
 }
 
 // close refuses new requests, lets running ones finish until ctx ends, cancels the rest, and sends the
 // remaining receipts.
 func (s *service) close(ctx context.Context) {
-	s.caller.Drain()
+	s.providerCaller.Drain()
 	if err := s.requestServer.Shutdown(ctx); err != nil {
 		s.requestServer.Close()
-		s.caller.CancelAll()
+		s.providerCaller.CancelAll()
 		s.runningRequests.wait(shutdownReceiptTimeout)
 	}
 	s.queryHTTPServer.Close()
@@ -145,7 +145,7 @@ func (s *service) close(ctx context.Context) {
 	close(s.stop)
 	<-s.stopped
 	s.adapters.Close()
-	s.pool.Close()
+	s.upstreamConnPool.Close()
 	s.broker.Close()
 }
 
@@ -153,7 +153,7 @@ func (s *service) close(ctx context.Context) {
 func (s *service) chargeSliceUsage(usage control.SliceUsage) {
 	s.sliceBillingTasks.Go(func() {
 		result := control.SliceUsageResult{ID: usage.ID}
-		if err := s.caller.ChargeSliceTime(context.Background(), usage); err != nil {
+		if err := s.providerCaller.ChargeSliceTime(context.Background(), usage); err != nil {
 			result.Error = err.Error()
 		}
 		_ = s.worker.control.Send(control.TypeSliceUsageResult, result) // fails only if the supervisor has exited
@@ -171,7 +171,7 @@ func (s *service) sendReceipts(interval time.Duration) {
 	for {
 		select {
 		case <-s.stop:
-			for s.sendBatch(true) {
+			for s.sendReceiptBatch(true) {
 			}
 			return
 		case <-tick.C:
@@ -180,13 +180,13 @@ func (s *service) sendReceipts(interval time.Duration) {
 			_ = s.worker.control.Send(control.TypeArchiveDue, control.ArchiveDue{}) // fails only if the supervisor has exited
 			continue
 		}
-		s.sendBatch(false)
+		s.sendReceiptBatch(false)
 	}
 }
 
-// sendBatch sends the next batch of receipts, if there is one, and reports whether it did. If pipelined is set, it
+// sendReceiptBatch sends the next batch of receipts, if there is one, and reports whether it did. If pipelined is set, it
 // does so even if the previous batch has not been acknowledged.
-func (s *service) sendBatch(pipelined bool) bool {
+func (s *service) sendReceiptBatch(pipelined bool) bool {
 	raw, err := s.worker.accountant.NextBatch(s.worker.signingKey, pipelined)
 	if err != nil {
 		s.worker.log.Error("sign receipt batch", zap.Error(err))
@@ -213,9 +213,9 @@ func (s *service) sendStatus() {
 		select {
 		case <-s.stop:
 			return
-		case <-s.caller.StatusChanged():
+		case <-s.providerCaller.StatusChanged():
 		}
-		if err := s.worker.control.Send(control.TypeStatus, s.caller.Status()); err != nil {
+		if err := s.worker.control.Send(control.TypeStatus, s.providerCaller.Status()); err != nil {
 			return // the supervisor has exited
 		}
 		s.sendTelemetry()
@@ -229,7 +229,7 @@ func (s *service) sendStatus() {
 
 // sendTelemetry sends the traces and metric samples collected since the previous call, if there are any.
 func (s *service) sendTelemetry() {
-	if r := s.caller.TakeReport(); len(r.Traces)+len(r.Samples) > 0 {
+	if r := s.providerCaller.TakeReport(); len(r.Traces)+len(r.Samples) > 0 {
 		_ = s.worker.control.Send(control.TypeReport, r) // fails only if the supervisor has exited
 	}
 }

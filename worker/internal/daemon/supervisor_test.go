@@ -25,18 +25,18 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fakeSupervisor controls a worker that runs in the test process, without a sandbox.
 type fakeSupervisor struct {
-	t                 *testing.T
-	conn              *control.Conn
-	disk              *accountingtest.Disk
-	ledger            *accountingtest.Ledger
-	publicKey         ed25519.PublicKey
-	committedReceipts int            // number of receipts committed to the ledger
-	sums              receipt.Totals // totals of those receipts
-	requestURL        string         // base URL of the request socket
-	queryURL          string         // base URL of the query socket
-	start             control.Start
-	exitCode          chan int           // receives the worker's exit code
-	replica           io.ReadWriteCloser // the worker's end of the replication socket
+	t                     *testing.T
+	conn                  *control.Conn
+	disk                  *accountingtest.Disk
+	ledger                *accountingtest.Ledger
+	publicKey             ed25519.PublicKey
+	committedReceipts     int            // number of receipts committed to the ledger
+	committedUsageTotals  receipt.Totals // totals of those receipts
+	requestURL            string         // base URL of the request socket
+	queryURL              string         // base URL of the query socket
+	startMessage          control.Start
+	exitCode              chan int           // receives the worker's exit code
+	workerReplicationConn io.ReadWriteCloser // the worker's end of the replication socket
 }
 
 // socketpair holds the test's and the worker's end of a Unix socket pair.
@@ -91,8 +91,8 @@ func startWorker(t *testing.T, dir string, ledger *accountingtest.Ledger) *fakeS
 			conn, err := control.FileBrokerConn(brk.workerEnd)
 			return sockets{requests: requests, queries: queries, broker: conn}, err
 		},
-		openReplicaConn: func() (io.ReadWriteCloser, error) { return sup.replica, nil },
-		mapLease:        func() (*lease.Page, error) { return nil, nil },
+		openReplicaConn: func() (io.ReadWriteCloser, error) { return sup.workerReplicationConn, nil },
+		mmapNodeLease:   func() (*lease.Page, error) { return nil, nil },
 		disk:            sup.disk,
 	}
 	cfg := accountingtest.TenantConfig(nil)
@@ -100,7 +100,7 @@ func startWorker(t *testing.T, dir string, ledger *accountingtest.Ledger) *fakeS
 		cfg.Providers[i].Adapter = "echo"
 		cfg.Providers[i].Options = map[string]string{"directives": "true"}
 	}
-	sup.start = control.Start{
+	sup.startMessage = control.Start{
 		Tenant: accountingtest.Tenant, DataKey: make([]byte, 32), Sandbox: control.Sandbox{DataDir: dir}, TenantConfig: *cfg,
 		Tuning: control.Tuning{MinFreeBytes: -1, ReceiptInterval: 5 * time.Millisecond, LogLevel: "fatal"},
 	}
@@ -152,7 +152,7 @@ func (sup *fakeSupervisor) expectMessage(want control.Type) []byte {
 			}
 			sup.committedReceipts += len(b.Hashes)
 			for i := range b.Sums {
-				sup.sums.Add(&b.Sums[i].Totals)
+				sup.committedUsageTotals.Add(&b.Sums[i].Totals)
 			}
 			// This fails if a draining worker has already exited. The next worker learns from its Serve message which
 			// receipts are committed.
@@ -179,10 +179,10 @@ func decode[T any](t *testing.T, raw []byte) T {
 // handshake sends Start, waits for Hello and sends Serve, which it returns.
 func (sup *fakeSupervisor) handshake() control.Serve {
 	sup.t.Helper()
-	sup.send(control.TypeStart, sup.start)
+	sup.send(control.TypeStart, sup.startMessage)
 	sup.publicKey = decode[control.Hello](sup.t, sup.expectMessage(control.TypeHello)).PublicKey
 	serve := sup.ledger.BeginWith(sup.publicKey)
-	serve.Replicated = sup.replica != nil
+	serve.Replicated = sup.workerReplicationConn != nil
 	sup.send(control.TypeServe, serve)
 	return serve
 }

@@ -27,7 +27,7 @@ type batch struct {
 	plaintext         []byte // encoded, unencrypted records
 	recordEnds        []int  // end offset of each record in plaintext
 	firstSeq          uint64 // sequence number of the first record
-	headerUpdates     []headerUpdate
+	headerUpdates     []groupHeaderUpdate
 	reservedDiskBytes int64  // disk space reserved for the batch, as counted in Journal.queuedBytes
 	lastSeq           uint64 // last sequence number in the journal once the batch is written
 	needsSync         bool   // a caller waits for Synced or Replicated
@@ -40,9 +40,9 @@ type batch struct {
 	errByLevel  [numDurabilityLevels]error
 }
 
-// headerUpdate describes a record that changes the epoch, the newest checkpoint or the oldest retained record.
+// groupHeaderUpdate describes a record that changes the epoch, the newest checkpoint or the oldest retained record.
 // These values are stored in the header of every group (the records of one disk write) from that record on.
-type headerUpdate struct {
+type groupHeaderUpdate struct {
 	recordIndex   int    // position of the record in the batch
 	checkpointSeq uint64 // sequence number of a KindCheckpoint record
 	// For a KindRetention record, the sequence number of the first record that is not deleted.
@@ -180,9 +180,9 @@ func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability,
 
 	switch kind {
 	case KindIntent:
-		j.openIntents++
+		j.numAttemptsAwaitingReceipt++
 	case KindSettle, KindUnknown:
-		j.openIntents = max(j.openIntents-1, 0)
+		j.numAttemptsAwaitingReceipt = max(j.numAttemptsAwaitingReceipt-1, 0)
 	case KindCheckpoint:
 		j.checkpointSeq = p.Seq
 	}
@@ -223,7 +223,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 	binary.BigEndian.PutUint32(plain[dataStart-4:], uint32(size))
 
 	space := diskSpaceFor(len(plain) - len(b.plaintext))
-	if kind.isLarge() {
+	if kind.allowsLargeData() {
 		j.longestRecordBytes = max(j.longestRecordBytes, space)
 		space *= 2 // a record that does not fit into a segment file wastes the rest of that file
 		if j.availableSpaceLocked() < j.requiredSpaceLocked(kind) {
@@ -242,11 +242,11 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build B
 	b.recordEnds = append(b.recordEnds, len(plain))
 	switch kind {
 	case KindCheckpoint:
-		b.headerUpdates = append(b.headerUpdates, headerUpdate{recordIndex: len(b.recordEnds) - 1, checkpointSeq: seq})
+		b.headerUpdates = append(b.headerUpdates, groupHeaderUpdate{recordIndex: len(b.recordEnds) - 1, checkpointSeq: seq})
 	case KindRetention:
-		b.headerUpdates = append(b.headerUpdates, headerUpdate{recordIndex: len(b.recordEnds) - 1, oldestSeq: j.firstRetainedSeq})
+		b.headerUpdates = append(b.headerUpdates, groupHeaderUpdate{recordIndex: len(b.recordEnds) - 1, oldestSeq: j.firstRetainedSeq})
 	case KindEpoch:
-		b.headerUpdates = append(b.headerUpdates, headerUpdate{recordIndex: len(b.recordEnds) - 1, epoch: j.epoch})
+		b.headerUpdates = append(b.headerUpdates, groupHeaderUpdate{recordIndex: len(b.recordEnds) - 1, epoch: j.epoch})
 	}
 	b.reservedDiskBytes += space
 	b.needsSync = b.needsSync || level >= Synced

@@ -68,7 +68,7 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 	cfg = testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
-	ends = append(ends, j.durableEnd.off)
+	ends = append(ends, j.lastSyncedPosition.off)
 	for _, n := range []int{1, 3, 2} {
 		var last Pending
 		j.mu.Lock() // so that the records are written to disk together
@@ -83,7 +83,7 @@ func smallJournal(t testing.TB) (cfg Config, im dirImage, name string, ends []in
 		if err := last.Wait(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		ends = append(ends, j.durableEnd.off)
+		ends = append(ends, j.lastSyncedPosition.off)
 	}
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func TestZeroedFileTailIsReportedAsDamageOrDiscardedAsTornWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	for cut := ends[0]; cut < last; cut += int64(fullOrShort(1, 32)) {
+	for cut := ends[0]; cut < last; cut += int64(countForTestMode(1, 32)) {
 		if segment.AllZero(im[name][cut:last]) {
 			continue // only padding would be cut
 		}
@@ -218,7 +218,7 @@ func TestEveryBitFlipIsDetected(t *testing.T) {
 	}
 	defer f.Close()
 	end := ends[len(ends)-1] + segment.SectorSize
-	for at := int64(0); at < end; at += int64(fullOrShort(1, 37)) {
+	for at := int64(0); at < end; at += int64(countForTestMode(1, 37)) {
 		bit := byte(1) << (at % 8)
 		b := []byte{im[name][at] ^ bit}
 		if _, err := f.WriteAt(b, at); err != nil {
@@ -237,8 +237,8 @@ func TestEveryBitFlipIsDetected(t *testing.T) {
 	}
 }
 
-// longJournal writes a journal of several segments and returns its image and the segments' names.
-func longJournal(t testing.TB) (Config, dirImage, []string) {
+// multiSegmentJournal writes a journal of several segments and returns its image and the segments' names.
+func multiSegmentJournal(t testing.TB) (Config, dirImage, []string) {
 	t.Helper()
 	cfg := testConfig(t)
 	cfg.SegmentBytes = minSegmentSize
@@ -268,8 +268,8 @@ func longJournal(t testing.TB) (Config, dirImage, []string) {
 	return cfg, im, names
 }
 
-func TestMissingOrCorruptSegmentIsDamage(t *testing.T) {
-	cfg, im, names := longJournal(t)
+func TestMissingOrCorruptSegmentFileIsReportedAsDamagedJournal(t *testing.T) {
+	cfg, im, names := multiSegmentJournal(t)
 	if n, err := verifyRecords(t, cfg); err != nil || n != 1501 {
 		t.Fatalf("undamaged: %d records, %v", n, err)
 	}
@@ -333,7 +333,7 @@ func TestRollbackIsDetectedWithExternallyStoredHash(t *testing.T) {
 	}
 }
 
-func TestExternallyStoredHashIsAlsoCheckedInOlderSegments(t *testing.T) {
+func TestRollbackCheckWorksWhenExternallyStoredHashRefersToOlderSegment(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.SegmentBytes = minSegmentSize
 	j := mustOpen(t, cfg)
@@ -350,7 +350,7 @@ func TestExternallyStoredHashIsAlsoCheckedInOlderSegments(t *testing.T) {
 		anchors = append(anchors, a)
 	}
 	j.Close()
-	for i := 0; i < len(anchors); i += fullOrShort(31, 211) {
+	for i := 0; i < len(anchors); i += countForTestMode(31, 211) {
 		cfg.AnchorSeq, cfg.AnchorHash = anchors[i].seq, anchors[i].hash
 		mustOpen(t, cfg).Close()
 		cfg.AnchorHash[31] ^= 1

@@ -8,16 +8,16 @@ import (
 	"testing"
 )
 
-// TestReplayReturnsEachRecordWithTheDetailsAppendedWithIt fills several segments with records whose details have
+// TestReplayReturnsEachRecordWithItsAttachedDiagnosticData fills several segments with records whose details have
 // many different lengths, and replays them from several positions.
-func TestReplayReturnsEachRecordWithTheDetailsAppendedWithIt(t *testing.T) {
+func TestReplayReturnsEachRecordWithItsAttachedDiagnosticData(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	cfg.SegmentBytes = minSegmentSize
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
 	want := map[uint64]string{}
-	for i := range fullOrShort(3000, 1000) {
+	for i := range countForTestMode(3000, 1000) {
 		details := bytes.Repeat([]byte{byte('a' + i%26)}, i%(MaxDetails+1))
 		kind := []Kind{KindIntent, KindSettle, KindRefuse}[i%3]
 		p, err := j.AppendWithDetails(details, kind, Written, func(dst []byte, seq uint64) []byte { return append(dst, recordData(seq)...) })

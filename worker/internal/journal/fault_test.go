@@ -298,7 +298,7 @@ func TestPreallocatedSegmentFileIsReusedAfterRestart(t *testing.T) {
 	for {
 		mustAppend(t, j, KindSettle, Synced)
 		j.mu.Lock()
-		n := len(j.spareSegments)
+		n := len(j.preallocatedSegments)
 		j.mu.Unlock()
 		if n > 0 {
 			break
@@ -340,7 +340,7 @@ func TestRetentionDeletesOnlyUnneededSegmentsBeforeLastCheckpoint(t *testing.T) 
 	if j.Oldest() != 1 {
 		t.Fatal("dropped without a checkpoint")
 	}
-	for range fullOrShort(10_000, 1500) {
+	for range countForTestMode(10_000, 1500) {
 		mustAppend(t, j, KindSettle, Written)
 		if j.Size() > cfg.MaxBytes/4*3 {
 			mustAppend(t, j, KindCheckpoint, Synced)
@@ -366,7 +366,7 @@ func TestRetentionDeletesOnlyUnneededSegmentsBeforeLastCheckpoint(t *testing.T) 
 
 // A large record must wait for the next segment, regardless of how much space the small records before
 // it have left in the current one.
-func TestLargeRecordWaitsForNextSegment(t *testing.T) {
+func TestAppendingLargeRecordWaitsUntilNextSegmentFileIsAllocated(t *testing.T) {
 	t.Parallel()
 	for short := 20; short < 28; short++ { // fills about half of the first segment's 256 KiB
 		j := mustOpen(t, testConfig(t))

@@ -120,29 +120,29 @@ type Journal struct {
 	closing      bool
 
 	// Disk space, in bytes.
-	spaceChanged chan struct{} // closed and replaced when the available space may have changed
-	spaceWaiters int           // number of goroutines that wait for spaceChanged
-	openIntents  int           // number of upstream attempts whose receipt has yet to be appended
-	queuedBytes  int64         // upper bound of the space that the unwritten records need
+	spaceChanged               chan struct{} // closed and replaced when the available space may have changed
+	spaceWaiters               int           // number of goroutines that wait for spaceChanged
+	numAttemptsAwaitingReceipt int           // number of upstream attempts whose receipt has yet to be appended
+	queuedBytes                int64         // upper bound of the space that the unwritten records need
 	// Disk space, in bytes, of the longest record so far, not counting the small records that announce an upstream
 	// attempt or hold a receipt.
-	longestRecordBytes      int64
-	segmentFreeBytes        int64               // free space in the newest segment, before subtracting queuedBytes
-	spareSegments           []*spareSegmentFile // zeroed files that are ready to become segments
-	unverifiedSpareSegments []*spareSegmentFile // preallocated segment files left by an earlier process, which may not be zeroed
-	preallocating           bool                // preallocateSegments is preallocating a file for the next segment
-	lastSpareNumber         int                 // number in the name of the newest preallocated segment file
-	lastPreallocationAt     time.Time           // start of the last attempt to preallocate a segment file
-	lowSpaceErr             error               // error of the last attempt to preallocate a segment file, if it failed
+	longestRecordBytes           int64
+	segmentFreeBytes             int64               // free space in the newest segment, before subtracting queuedBytes
+	preallocatedSegments         []*spareSegmentFile // zeroed files that are ready to become segments
+	leftoverPreallocatedSegments []*spareSegmentFile // preallocated segment files left by an earlier process, which may not be zeroed
+	preallocating                bool                // preallocateSegments is preallocating a file for the next segment
+	lastPreallocatedFileNumber   int                 // number in the name of the newest preallocated segment file
+	lastPreallocationAt          time.Time           // start of the last attempt to preallocate a segment file
+	lowSpaceErr                  error               // error of the last attempt to preallocate a segment file, if it failed
 
 	// Durability and retention.
-	segments         []segmentFile // oldest first; the last one is being written
-	durableEnd       position      // position after the last synced record
-	ackedSeq         uint64        // newest record that a quorum of replicas has acknowledged since Open
-	unackedBatches   []*batch      // synced batches whose callers wait for Replicated, in order
-	checkpointSeq    uint64        // sequence number of the newest checkpoint record, written or queued
-	expiredSeq       uint64        // Retain deletes records up to this one even if there is enough space; see Expire
-	firstRetainedSeq uint64        // sequence number of the first record that retention keeps
+	segments           []segmentFile // oldest first; the last one is being written
+	lastSyncedPosition position      // position after the last synced record
+	replicaAckedSeq    uint64        // newest record that a quorum of replicas has acknowledged since Open
+	unackedBatches     []*batch      // synced batches whose callers wait for Replicated, in order
+	checkpointSeq      uint64        // sequence number of the newest checkpoint record, written or queued
+	expiredUpToSeq     uint64        // Retain deletes records up to this one even if there is enough space; see Expire
+	firstRetainedSeq   uint64        // sequence number of the first record that retention keeps
 
 	writer writer // owned by the writer goroutine
 	tasks  sync.WaitGroup
@@ -189,7 +189,7 @@ func Open(cfg Config) (*Journal, error) {
 func (j *Journal) Head() (seq uint64, hash [32]byte) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.durableEnd.seq, j.durableEnd.hash
+	return j.lastSyncedPosition.seq, j.lastSyncedPosition.hash
 }
 
 // LastCheckpoint returns the number of the newest checkpoint record, 0 if there is
@@ -293,7 +293,7 @@ func (j *Journal) Close() error {
 	j.mu.Unlock()
 	j.tasks.Wait()
 	j.mu.Lock()
-	j.failUnackedLocked(ErrClosed)
+	j.failReplicationWaitersLocked(ErrClosed)
 	j.mu.Unlock()
 	return errors.Join(j.fatalDiskErr, j.closeFiles())
 }
@@ -303,7 +303,7 @@ func (j *Journal) closeFiles() error {
 	if j.writer.f != nil {
 		errs = append(errs, j.writer.f.Close())
 	}
-	for _, s := range append(j.spareSegments, j.unverifiedSpareSegments...) {
+	for _, s := range append(j.preallocatedSegments, j.leftoverPreallocatedSegments...) {
 		errs = append(errs, s.f.Close())
 	}
 	if j.lock != nil {

@@ -25,8 +25,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// fullOrShort returns short if the tests run with -short, and otherwise full.
-func fullOrShort(full, short int) int {
+// countForTestMode returns short if the tests run with -short, and otherwise full.
+func countForTestMode(full, short int) int {
 	if testing.Short() {
 		return short
 	}
@@ -105,7 +105,7 @@ func readAll(t testing.TB, j *Journal, from uint64) (seqs []uint64) {
 
 func TestReopenPreservesRecordsEpochAndCheckpoint(t *testing.T) {
 	cfg := testConfig(t)
-	cfg.SegmentBytes = int64(fullOrShort(512<<10, minSegmentSize))
+	cfg.SegmentBytes = int64(countForTestMode(512<<10, minSegmentSize))
 	var last uint64
 	var hash [32]byte
 	for round := range 4 {
@@ -116,7 +116,7 @@ func TestReopenPreservesRecordsEpochAndCheckpoint(t *testing.T) {
 			t.Fatalf("round %d: head %d %x, want %d %x", round, seq, h, last, hash)
 		}
 		mustBegin(t, j)
-		for i := range fullOrShort(700, 300) {
+		for i := range countForTestMode(700, 300) {
 			mustAppend(t, j, KindSettle, Durability(i%2))
 		}
 		checkpoint := mustAppend(t, j, KindCheckpoint, Synced)
@@ -155,7 +155,7 @@ func TestReplayIsConsistentDuringConcurrentAppends(t *testing.T) {
 	cfg.SegmentBytes = 512 << 10
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
-	requests := fullOrShort(100, 20)
+	requests := countForTestMode(100, 20)
 	var writers sync.WaitGroup
 	for w := range 16 {
 		writers.Go(func() {
@@ -181,12 +181,12 @@ func TestReplayIsConsistentDuringConcurrentAppends(t *testing.T) {
 	if got := readAll(t, j, 0); len(got) != 1+16*2*requests {
 		t.Fatalf("%d records", len(got))
 	}
-	if j.openIntents != 0 {
-		t.Fatalf("%d open intents", j.openIntents)
+	if j.numAttemptsAwaitingReceipt != 0 {
+		t.Fatalf("%d open intents", j.numAttemptsAwaitingReceipt)
 	}
 }
 
-func TestAppendRequiresAnIncreasingEpoch(t *testing.T) {
+func TestWriterMustBeginWithHigherEpochNumberBeforeAppending(t *testing.T) {
 	j := mustOpen(t, testConfig(t))
 	none := func(dst []byte, _ uint64) []byte { return dst }
 	if _, err := j.Append(KindIntent, Synced, none); !errors.Is(err, ErrEpoch) {
@@ -236,7 +236,7 @@ func TestAppendRejectsOversizedRecords(t *testing.T) {
 	}
 }
 
-func TestSecondProcessIsLockedOut(t *testing.T) {
+func TestJournalDirectoryCannotBeOpenedTwice(t *testing.T) {
 	cfg := testConfig(t)
 	mustOpen(t, cfg)
 	if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "lock journal") {
@@ -325,7 +325,7 @@ func TestCursorReadsNewlyAppendedRecords(t *testing.T) {
 	c := j.Cursor(0)
 	defer c.Close()
 	var read uint64
-	for range fullOrShort(300, 50) {
+	for range countForTestMode(300, 50) {
 		for range 7 {
 			mustAppend(t, j, KindSettle, Written)
 		}

@@ -68,12 +68,12 @@ func (k Kind) IsReceipt() bool {
 	return k == KindSettle || k == KindRefuse || k == KindUnknown || k == KindSliceUsage
 }
 
-// isSmall reports whether records of kind k announce an upstream attempt or hold a receipt. The data of such records
+// isAttemptOrReceipt reports whether records of kind k announce an upstream attempt or hold a receipt. The data of such records
 // is limited to MaxRequestData bytes.
-func (k Kind) isSmall() bool { return k == KindIntent || k == KindExtend || k.IsReceipt() }
+func (k Kind) isAttemptOrReceipt() bool { return k == KindIntent || k == KindExtend || k.IsReceipt() }
 
-// isLarge reports whether records of kind k hold up to MaxData bytes of the caller's data.
-func (k Kind) isLarge() bool {
+// allowsLargeData reports whether records of kind k hold up to MaxData bytes of the caller's data.
+func (k Kind) allowsLargeData() bool {
 	switch k {
 	case KindCheckpoint, KindCheckpointPart, KindEpochHistory, KindSliceProgress, KindIdempotency,
 		KindStoredResponse, KindPrompt, KindResponse, KindScore, KindPadding:
@@ -85,7 +85,7 @@ func (k Kind) isLarge() bool {
 // isInternal reports whether only the journal itself may write records of kind k.
 func (k Kind) isInternal() bool { return k == KindEpoch || k == KindRetention || k == kindDetails }
 
-func (k Kind) valid() bool { return k.isSmall() || k.isLarge() || k.isInternal() }
+func (k Kind) valid() bool { return k.isAttemptOrReceipt() || k.allowsLargeData() || k.isInternal() }
 
 // Size limits of a record, in bytes.
 const (
@@ -96,7 +96,7 @@ const (
 
 // maxData returns the maximum size of the data of a record of kind k.
 func (k Kind) maxData() int {
-	if k.isSmall() {
+	if k.isAttemptOrReceipt() {
 		return MaxRequestData
 	}
 	return MaxData
@@ -123,9 +123,9 @@ const maxReceiptWriteBytes = segment.GroupHeaderSize + 2*recordHeaderSize + MaxD
 // receipt can always be written.
 const reservedBytesPerReceipt = int64(maxReceiptWriteBytes+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
-// reservedHousekeepingBytes is the disk space reserved for records that no request causes, in bytes: the start of a
+// diskBytesReservedForInternalRecords is the disk space reserved for records that no request causes, in bytes: the start of a
 // new worker process, the deletion of old segments, and a few receipts for requests that a crash interrupted.
-const reservedHousekeepingBytes = 4 * reservedBytesPerReceipt
+const diskBytesReservedForInternalRecords = 4 * reservedBytesPerReceipt
 
 var errMalformedRecord = errors.New("malformed record")
 

@@ -55,7 +55,7 @@ func (j *Journal) recover() error {
 		return err
 	}
 
-	if err := j.repair(state); err != nil {
+	if err := j.repairNewestSegment(state); err != nil {
 		return err
 	}
 	return j.removeSegments(leftovers)
@@ -71,7 +71,7 @@ func (j *Journal) listSegments() (firsts []uint64, err error) {
 	for _, e := range entries {
 		if first, ok := segment.ParseSegmentName(e.Name()); ok {
 			firsts = append(firsts, first)
-		} else if strings.HasPrefix(e.Name(), sparePrefix) {
+		} else if strings.HasPrefix(e.Name(), preallocatedFilePrefix) {
 			if err := j.reuseSpareSegment(e.Name()); err != nil {
 				return nil, fmt.Errorf("open %s: %w", e.Name(), err)
 			}
@@ -93,10 +93,10 @@ func (j *Journal) reuseSpareSegment(name string) error {
 	if err != nil || size < minSegmentSize || size%segment.SectorSize != 0 {
 		return errors.Join(err, f.Close(), j.fs.Remove(path))
 	}
-	if n, err := strconv.Atoi(strings.TrimPrefix(name, sparePrefix)); err == nil {
-		j.lastSpareNumber = max(j.lastSpareNumber, n)
+	if n, err := strconv.Atoi(strings.TrimPrefix(name, preallocatedFilePrefix)); err == nil {
+		j.lastPreallocatedFileNumber = max(j.lastPreallocatedFileNumber, n)
 	}
-	j.unverifiedSpareSegments = append(j.unverifiedSpareSegments, &spareSegmentFile{name: name, f: f, size: size})
+	j.leftoverPreallocatedSegments = append(j.leftoverPreallocatedSegments, &spareSegmentFile{name: name, f: f, size: size})
 	return nil
 }
 
@@ -106,8 +106,8 @@ func (j *Journal) createFirstSegment() error {
 		return fmt.Errorf("%w: empty, but record %d is known to exist", ErrDamaged, j.cfg.AnchorSeq)
 	}
 	size := min(int64(firstSegmentSize), j.cfg.SegmentBytes)
-	j.lastSpareNumber++ // skip the name of a preallocated file that an earlier process left
-	name := sparePrefix + strconv.Itoa(j.lastSpareNumber)
+	j.lastPreallocatedFileNumber++ // skip the name of a preallocated file that an earlier process left
+	name := preallocatedFilePrefix + strconv.Itoa(j.lastPreallocatedFileNumber)
 	f, err := j.createSpareSegment(name, size)
 	if err != nil {
 		return j.lowSpaceError(err)
@@ -119,28 +119,28 @@ func (j *Journal) createFirstSegment() error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	j.writer = writer{f: f, header: h, sealer: seal, segmentBytes: size, oldestSeq: 1, buf: h.Append(nil, j.keys.signHeader)}
+	j.writer = writer{f: f, header: h, sealer: seal, segmentBytes: size, oldestRetainedSeq: 1, buf: h.Append(nil, j.keys.signHeader)}
 	if err := j.activateSpareSegment(s, 1); err != nil {
 		return fmt.Errorf("begin segment %s: %w", segment.SegmentName(1), err)
 	}
-	j.resumeAt(&recoveryState{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldestSeq: 1})
+	j.resumeAt(&recoveryState{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldestRetainedSeq: 1})
 	j.segments = []segmentFile{{h}}
 	return nil
 }
 
 // recoveryState is the result of reading the newest segment.
 type recoveryState struct {
-	f              File
-	seg            segmentFile
-	scanner        *groupScanner
-	end            position       // position after the last valid write
-	tornEndOffset  int64          // file offset at which the remains of a torn write end
-	unsyncedOffset int64          // file offset of the first write that may not be synced
-	epoch          bulkhead.Epoch // epoch of the last record
-	checkpointSeq  uint64         // sequence number of the newest checkpoint record
-	oldestSeq      uint64         // sequence number of the first record that retention keeps
-	anchorHash     [32]byte       // hash chain value after record Config.AnchorSeq; valid if foundAnchor is set
-	foundAnchor    bool
+	f                      File
+	seg                    segmentFile
+	scanner                *recordGroupScanner
+	end                    position       // position after the last valid write
+	tornWriteEndOffset     int64          // file offset at which the remains of a torn write end
+	unsyncedOffset         int64          // file offset of the first write that may not be synced
+	epoch                  bulkhead.Epoch // epoch of the last record
+	checkpointSeq          uint64         // sequence number of the newest checkpoint record
+	oldestRetainedSeq      uint64         // sequence number of the first record that retention keeps
+	rollbackCheckHash      [32]byte       // hash chain value after record Config.AnchorSeq; valid if foundRollbackCheckHash is set
+	foundRollbackCheckHash bool
 }
 
 // readNewestSegment verifies the newest segment, which starts with record first. It fails with ErrDamaged
@@ -151,15 +151,15 @@ func (j *Journal) readNewestSegment(first uint64) (*recoveryState, error) {
 		return nil, err
 	}
 	j.writer.f = f // from here on, closeFiles closes it
-	state := &recoveryState{f: f, seg: seg, oldestSeq: 1}
-	if err := j.readGroups(state); err != nil {
+	state := &recoveryState{f: f, seg: seg, oldestRetainedSeq: 1}
+	if err := j.readRecordGroups(state); err != nil {
 		return nil, fmt.Errorf("segment %s: %w", segment.SegmentName(first), err)
 	}
 	return state, nil
 }
 
-// readGroups reads all groups (the records of one disk write each) of the newest segment and fills in state.
-func (j *Journal) readGroups(state *recoveryState) error {
+// readRecordGroups reads all groups (the records of one disk write each) of the newest segment and fills in state.
+func (j *Journal) readRecordGroups(state *recoveryState) error {
 	s, err := j.keys.newScanner(state.f, &state.seg.Header)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func (j *Journal) readGroups(state *recoveryState) error {
 		at = s.Offset()
 		state.epoch = g.Epoch
 		state.checkpointSeq = g.Checkpoint
-		state.oldestSeq = g.Oldest
+		state.oldestRetainedSeq = g.Oldest
 		state.captureChainHashAt(j.cfg.AnchorSeq, s)
 		err := s.forEachRecord(g.First, func(Record) error { return nil })
 		if err != nil {
@@ -191,7 +191,7 @@ func (j *Journal) readGroups(state *recoveryState) error {
 	if s.err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, s.err)
 	}
-	if state.tornEndOffset, err = s.CheckTornWrite(); err != nil {
+	if state.tornWriteEndOffset, err = s.CheckTornWrite(); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if s.Seq() == state.seg.First && state.seg.First != 1 {
@@ -209,9 +209,9 @@ func (j *Journal) readGroups(state *recoveryState) error {
 
 // captureChainHashAt saves the hash chain's current value if the group of records that s has just read ends with
 // record seq. Open compares the value with Config.AnchorHash to detect a rollback.
-func (state *recoveryState) captureChainHashAt(seq uint64, s *groupScanner) {
+func (state *recoveryState) captureChainHashAt(seq uint64, s *recordGroupScanner) {
 	if seq != 0 && s.Group().Last == seq {
-		state.anchorHash, state.foundAnchor = s.Chain(), true
+		state.rollbackCheckHash, state.foundRollbackCheckHash = s.Chain(), true
 	}
 }
 
@@ -219,9 +219,9 @@ func (state *recoveryState) captureChainHashAt(seq uint64, s *groupScanner) {
 // the first sequence number of every segment on disk. It returns the elements of firsts whose files are still on disk
 // although retention has already dropped them.
 func (j *Journal) checkSegments(firsts []uint64, state *recoveryState) (leftovers []uint64, err error) {
-	keep := slices.Index(firsts, state.oldestSeq)
+	keep := slices.Index(firsts, state.oldestRetainedSeq)
 	if keep < 0 {
-		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(state.oldestSeq))
+		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(state.oldestRetainedSeq))
 	}
 	for _, first := range firsts[keep : len(firsts)-1] {
 		f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, false)
@@ -257,12 +257,12 @@ func (j *Journal) checkForRollback(state *recoveryState) error {
 	if j.cfg.AnchorHash == [32]byte{} || seq < j.segments[0].First-1 {
 		return nil
 	}
-	if !state.foundAnchor {
+	if !state.foundRollbackCheckHash {
 		if err := j.findChainHashAt(state, seq); err != nil {
 			return err
 		}
 	}
-	if !state.foundAnchor || state.anchorHash != j.cfg.AnchorHash {
+	if !state.foundRollbackCheckHash || state.rollbackCheckHash != j.cfg.AnchorHash {
 		return fmt.Errorf("%w: the chain hash at record %d differs from the anchor", ErrDamaged, seq)
 	}
 	return nil
@@ -272,7 +272,7 @@ func (j *Journal) checkForRollback(state *recoveryState) error {
 func (j *Journal) findChainHashAt(state *recoveryState, seq uint64) error {
 	for i, seg := range j.segments {
 		if seg.First-1 == seq {
-			state.anchorHash, state.foundAnchor = seg.Chain, true
+			state.rollbackCheckHash, state.foundRollbackCheckHash = seg.Chain, true
 			return nil
 		}
 		if i+1 == len(j.segments) || j.segments[i+1].First <= seq {
@@ -280,7 +280,7 @@ func (j *Journal) findChainHashAt(state *recoveryState, seq uint64) error {
 		}
 		c := j.Cursor(seg.First)
 		defer c.Close()
-		return c.advance(j.segments[i:], seq, func(s *groupScanner) error {
+		return c.advance(j.segments[i:], seq, func(s *recordGroupScanner) error {
 			state.captureChainHashAt(seq, s)
 			return nil
 		})
@@ -291,13 +291,13 @@ func (j *Journal) findChainHashAt(state *recoveryState, seq uint64) error {
 // rewriteChunkSize is the number of bytes that repair rewrites at once.
 const rewriteChunkSize = 128 << 10
 
-// repair zeroes the remains of an interrupted write at the end of the newest segment, writes the records that may not
+// repairNewestSegment zeroes the remains of an interrupted write at the end of the newest segment, writes the records that may not
 // be synced again, and syncs the file. It then positions the writer at the end.
-func (j *Journal) repair(state *recoveryState) error {
-	if state.tornEndOffset > state.end.off {
+func (j *Journal) repairNewestSegment(state *recoveryState) error {
+	if state.tornWriteEndOffset > state.end.off {
 		j.log.Warn("discarding a torn write at the end of the journal",
-			zap.Uint64("after_record", state.end.seq), zap.Int64("bytes", state.tornEndOffset-state.end.off))
-		if err := durable.Zero(state.f, state.end.off, state.tornEndOffset, false, nil); err != nil {
+			zap.Uint64("after_record", state.end.seq), zap.Int64("bytes", state.tornWriteEndOffset-state.end.off))
+		if err := durable.Zero(state.f, state.end.off, state.tornWriteEndOffset, false, nil); err != nil {
 			return fmt.Errorf("zero a torn write: %w", err)
 		}
 	}
@@ -327,13 +327,13 @@ func (j *Journal) resumeAt(state *recoveryState) {
 	w.syncedSeq = state.end.seq
 	w.epoch = state.epoch
 	w.checkpointSeq = state.checkpointSeq
-	w.oldestSeq = state.oldestSeq
+	w.oldestRetainedSeq = state.oldestRetainedSeq
 
 	j.lastSeq = state.end.seq
-	j.durableEnd = state.end
+	j.lastSyncedPosition = state.end
 	j.epoch = state.epoch
 	j.checkpointSeq = state.checkpointSeq
-	j.firstRetainedSeq = state.oldestSeq
+	j.firstRetainedSeq = state.oldestRetainedSeq
 	j.segmentFreeBytes = state.seg.Size - state.end.off
 }
 

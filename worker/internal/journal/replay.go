@@ -22,11 +22,11 @@ func (j *Journal) Replay(from uint64, fn func(Record) error) error {
 // not safe for concurrent use.
 type Cursor struct {
 	j              *Journal
-	replicatedOnly bool          // read only records that are Replicated
-	nextSeq        uint64        // next record to pass to the callback
-	f              File          // segment file that scanner reads; nil if no segment is open
-	scanner        *groupScanner // positioned at or before nextSeq
-	err            error         // error of the last Read
+	replicatedOnly bool                // read only records that are Replicated
+	nextSeq        uint64              // next record to pass to the callback
+	f              File                // segment file that scanner reads; nil if no segment is open
+	scanner        *recordGroupScanner // positioned at or before nextSeq
+	err            error               // error of the last Read
 }
 
 // Cursor returns a cursor that starts at record from, or at the oldest record if retention has dropped
@@ -54,13 +54,13 @@ func (c *Cursor) Read(fn func(Record) error) error {
 	j.filesMu.RLock()
 	defer j.filesMu.RUnlock()
 	j.mu.Lock()
-	segments, upTo := slices.Clone(j.segments), j.durableEnd.seq
+	segments, upTo := slices.Clone(j.segments), j.lastSyncedPosition.seq
 	if c.replicatedOnly {
 		upTo = j.lastReplicatedLocked()
 	}
 	j.mu.Unlock()
 
-	c.err = c.advance(segments, upTo, func(s *groupScanner) error {
+	c.err = c.advance(segments, upTo, func(s *recordGroupScanner) error {
 		if s.Group().Last < c.nextSeq {
 			return nil
 		}
@@ -84,7 +84,7 @@ type callbackError struct{ error }
 
 // advance calls fn for each group (the records of one disk write) up to the sequence number upTo. It starts with the
 // segment that contains c.nextSeq or, if a segment is open already, where the last call stopped.
-func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*groupScanner) error) error {
+func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*recordGroupScanner) error) error {
 	c.nextSeq = max(c.nextSeq, segments[0].First)
 	next := c.nextSeq
 	if c.scanner != nil {
@@ -110,7 +110,7 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*groupScan
 
 // readSegment calls fn for each group (the records of one disk write) in segments[0], up to its end or to record
 // upTo. It fails with ErrDamaged if segments[1] does not continue segments[0].
-func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*groupScanner) error) error {
+func (c *Cursor) readSegment(segments []segmentFile, upTo uint64, fn func(*recordGroupScanner) error) error {
 	if err := c.openSegment(segments[0].First); err != nil {
 		return err
 	}

@@ -23,9 +23,9 @@ func (j *Journal) shipToReplicas(off int64, data []byte) {
 func (j *Journal) Ack(seq uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.ackedSeq = max(j.ackedSeq, min(seq, j.lastSeq))
+	j.replicaAckedSeq = max(j.replicaAckedSeq, min(seq, j.lastSeq))
 	n := 0
-	for n < len(j.unackedBatches) && j.unackedBatches[n].lastSeq <= j.ackedSeq {
+	for n < len(j.unackedBatches) && j.unackedBatches[n].lastSeq <= j.replicaAckedSeq {
 		j.unackedBatches[n].finish(Replicated, nil)
 		n++
 	}
@@ -37,15 +37,15 @@ func (j *Journal) Ack(seq uint64) {
 func (j *Journal) awaitReplication(b *batch) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if b.lastSeq <= j.ackedSeq {
+	if b.lastSeq <= j.replicaAckedSeq {
 		b.finish(Replicated, nil)
 		return
 	}
 	j.unackedBatches = append(j.unackedBatches, b)
 }
 
-// failUnackedLocked makes all callers that wait for Replicated fail with reason.
-func (j *Journal) failUnackedLocked(reason error) {
+// failReplicationWaitersLocked makes all callers that wait for Replicated fail with reason.
+func (j *Journal) failReplicationWaitersLocked(reason error) {
 	for _, b := range j.unackedBatches {
 		b.finish(Replicated, reason)
 	}
@@ -55,9 +55,9 @@ func (j *Journal) failUnackedLocked(reason error) {
 // lastReplicatedLocked returns the sequence number of the newest Replicated record.
 func (j *Journal) lastReplicatedLocked() uint64 {
 	if j.cfg.Replicator == nil {
-		return j.durableEnd.seq
+		return j.lastSyncedPosition.seq
 	}
-	return min(j.durableEnd.seq, j.ackedSeq)
+	return min(j.lastSyncedPosition.seq, j.replicaAckedSeq)
 }
 
 // ReplicatedView exposes only the Replicated records of a journal, which a failover cannot truncate. If
@@ -78,8 +78,8 @@ func (v ReplicatedView) Head() (seq uint64, hash [32]byte) {
 	v.j.mu.Lock()
 	defer v.j.mu.Unlock()
 	seq = v.j.lastReplicatedLocked()
-	if seq == v.j.durableEnd.seq {
-		hash = v.j.durableEnd.hash
+	if seq == v.j.lastSyncedPosition.seq {
+		hash = v.j.lastSyncedPosition.hash
 	}
 	return seq, hash
 }

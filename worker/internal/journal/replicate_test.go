@@ -178,7 +178,7 @@ func TestRecordCountsAsReplicatedOnlyAfterLocalSyncAndReplicaAck(t *testing.T) {
 }
 
 // After Open, existing records enter the replicated view only when the replicas acknowledge them again.
-func TestRecordsNeedNewReplicaAckAfterReopen(t *testing.T) {
+func TestReopenedJournalTreatsRecordsAsUnreplicatedUntilAcknowledgedAgain(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
@@ -257,7 +257,7 @@ func TestCloseAndDiskErrorUnblockCallersWaitingForReplication(t *testing.T) {
 
 // Records of different epochs (periods of one writing process) must go into separate disk writes, even if they were
 // queued together, because the header of a write names one epoch.
-func TestRecordsOfDifferentEpochsAreWrittenSeparately(t *testing.T) {
+func TestRecordsOfDifferentWriterEpochsGoIntoSeparateDiskWrites(t *testing.T) {
 	cfg := testConfig(t)
 	j := mustOpen(t, cfg)
 	j.mu.Lock() // so that the writer takes them together

@@ -46,7 +46,7 @@ func (j *Journal) Retain(ctx context.Context, covered uint64) error {
 func (j *Journal) Expire(seq uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.expiredSeq = seq
+	j.expiredUpToSeq = seq
 }
 
 // SegmentOf returns the first record of the segment that holds record seq, and that segment's free
@@ -90,7 +90,7 @@ func (j *Journal) appendRetentionRecord(covered uint64) (Pending, []uint64, erro
 	}
 
 	var dropped []uint64
-	for i := 0; i+1 < len(j.segments) && (excess > 0 || j.segments[i+1].First-1 <= j.expiredSeq); i++ {
+	for i := 0; i+1 < len(j.segments) && (excess > 0 || j.segments[i+1].First-1 <= j.expiredUpToSeq); i++ {
 		if last := j.segments[i+1].First - 1; last > covered || last >= j.checkpointSeq {
 			break
 		}

@@ -7,26 +7,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// groupScanner reads and decrypts one segment file in order, one group at a time. A group holds the records of one
+// recordGroupScanner reads and decrypts one segment file in order, one group at a time. A group holds the records of one
 // disk write.
-type groupScanner struct {
+type recordGroupScanner struct {
 	*segment.Reader
 	sealer    *sealer
 	plaintext []byte // decrypted records of the current group
 	err       error
 }
 
-func (k *keyring) newScanner(f io.ReaderAt, h *segment.Header) (*groupScanner, error) {
+func (k *keyring) newScanner(f io.ReaderAt, h *segment.Header) (*recordGroupScanner, error) {
 	seal, err := k.newSealer(h)
 	if err != nil {
 		return nil, err
 	}
-	return &groupScanner{Reader: segment.NewReader(f, *h), sealer: seal}, nil
+	return &recordGroupScanner{Reader: segment.NewReader(f, *h), sealer: seal}, nil
 }
 
 // next reads and decrypts the next group. It returns false at the end of the segment and at the first
 // incomplete group. It sets s.err only after an I/O error or a forged group.
-func (s *groupScanner) next() bool {
+func (s *recordGroupScanner) next() bool {
 	if s.err != nil {
 		return false
 	}
@@ -46,7 +46,7 @@ func (s *groupScanner) next() bool {
 }
 
 // forEachRecord calls fn for the records of the current group, starting at sequence number from.
-func (s *groupScanner) forEachRecord(from uint64, fn func(Record) error) error {
+func (s *recordGroupScanner) forEachRecord(from uint64, fn func(Record) error) error {
 	rest, g := s.plaintext, s.Group()
 	var details []byte // details of the next record
 	for seq := g.First; seq <= g.Last; seq++ {

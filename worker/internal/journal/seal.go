@@ -95,9 +95,9 @@ func (k *keyring) newSealer(h *segment.Header) (*sealer, error) {
 	return &sealer{aead: aead, firstSeq: h.First, checksumSeed: h.Seed()}, nil
 }
 
-// prepare sets the nonce and associated data for encrypting or decrypting the group of records g, and returns its
+// setNonceAndAssociatedData sets the nonce and associated data for encrypting or decrypting the group of records g, and returns its
 // encoded header. length is the size of the ciphertext, and before is the hash chain's value before g.
-func (s *sealer) prepare(g *segment.Group, length int, before *[32]byte) []byte {
+func (s *sealer) setNonceAndAssociatedData(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint64(s.nonce[:], g.Incarnation)
 	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.firstSeq))
 	s.aad = binary.BigEndian.AppendUint64(s.aad[:0], g.Floor)
@@ -110,7 +110,7 @@ func (s *sealer) prepare(g *segment.Group, length int, before *[32]byte) []byte 
 // seal encrypts plain as the group g (the records of one disk write), appends its sectors to dst, and updates the
 // hash chain value chain to include g. It uses scratch as a work buffer and returns it, possibly grown, as used.
 func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain *[32]byte) (out, used []byte) {
-	head := s.prepare(&g, len(plain)+sealOverhead, chain)
+	head := s.setNonceAndAssociatedData(&g, len(plain)+sealOverhead, chain)
 	scratch = append(scratch[:0], head...)
 	scratch = s.aead.Seal(scratch, s.nonce[:], plain, s.aad)
 	*chain = segment.ChainHash(chain, g.First, scratch)
@@ -120,7 +120,7 @@ func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain 
 // open decrypts the ciphertext of the group g in place. before is the chain hash that precedes g. ok
 // is false if authentication fails.
 func (s *sealer) open(g segment.Group, ciphertext []byte, before *[32]byte) (plain []byte, ok bool) {
-	s.prepare(&g, len(ciphertext), before)
+	s.setNonceAndAssociatedData(&g, len(ciphertext), before)
 	plain, err := s.aead.Open(ciphertext[:0], s.nonce[:], ciphertext, s.aad)
 	return plain, err == nil
 }

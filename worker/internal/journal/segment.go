@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-const sparePrefix = "spare-"
+const preallocatedFilePrefix = "spare-"
 
 // segmentFile describes a segment file by its header.
 type segmentFile struct {

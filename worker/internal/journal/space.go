@@ -28,7 +28,7 @@ const maxUnusedSegmentTailBytes = reservedBytesPerReceipt
 // bytes.
 func (j *Journal) availableSpaceLocked() int64 {
 	n := j.segmentFreeBytes - j.queuedBytes
-	for _, s := range j.spareSegments {
+	for _, s := range j.preallocatedSegments {
 		n += s.size - segment.SectorSize - maxUnusedSegmentTailBytes
 	}
 	return n
@@ -38,15 +38,15 @@ func (j *Journal) availableSpaceLocked() int64 {
 // bytes. The receipt of an upstream attempt may use the space that was reserved when the attempt began. All other
 // kinds must leave that space free.
 func (j *Journal) requiredSpaceLocked(kind Kind) int64 {
-	reserved := int64(j.openIntents) * reservedBytesPerReceipt
+	reserved := int64(j.numAttemptsAwaitingReceipt) * reservedBytesPerReceipt
 	switch {
 	case kind == KindSettle || kind == KindUnknown:
 		return reservedBytesPerReceipt
-	case kind.isSmall():
+	case kind.isAttemptOrReceipt():
 		// This record and the attempt's future receipt.
-		return reserved + 2*reservedBytesPerReceipt + reservedHousekeepingBytes
-	case kind.isLarge():
-		return reserved + reservedHousekeepingBytes + 2*j.longestRecordBytes
+		return reserved + 2*reservedBytesPerReceipt + diskBytesReservedForInternalRecords
+	case kind.allowsLargeData():
+		return reserved + diskBytesReservedForInternalRecords + 2*j.longestRecordBytes
 	}
 	return reserved + reservedBytesPerReceipt
 }
@@ -95,10 +95,10 @@ func (j *Journal) sizeLocked() (n int64) {
 	for _, s := range j.segments {
 		n += s.Size
 	}
-	for _, s := range j.spareSegments {
+	for _, s := range j.preallocatedSegments {
 		n += s.size
 	}
-	for _, s := range j.unverifiedSpareSegments {
+	for _, s := range j.leftoverPreallocatedSegments {
 		n += s.size
 	}
 	return n
@@ -109,7 +109,7 @@ func (j *Journal) sizeLocked() (n int64) {
 // available space, or if the longest record so far would not fit.
 func (j *Journal) needsSpareSegmentLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
-	fillingUp := len(j.spareSegments) == 0 && j.segmentFreeBytes-j.queuedBytes < half
+	fillingUp := len(j.preallocatedSegments) == 0 && j.segmentFreeBytes-j.queuedBytes < half
 	return fillingUp || j.availableSpaceLocked() < max(j.requiredSpaceLocked(KindIntent)*3/2, j.requiredSpaceLocked(KindCheckpoint))
 }
 
@@ -153,7 +153,7 @@ func (j *Journal) preallocateSegments() {
 			j.lowSpaceErr = err
 			return
 		}
-		j.spareSegments = append(j.spareSegments, s)
+		j.preallocatedSegments = append(j.preallocatedSegments, s)
 		j.notifySpaceLocked()
 	}
 	j.lowSpaceErr = nil // there is enough space
@@ -162,9 +162,9 @@ func (j *Journal) preallocateSegments() {
 // preallocateSegmentLocked returns a zero-filled file for a future segment, which is either one that Open found or
 // a new file. It releases j.mu during I/O.
 func (j *Journal) preallocateSegmentLocked() (*spareSegmentFile, error) {
-	if n := len(j.unverifiedSpareSegments); n > 0 {
-		s := j.unverifiedSpareSegments[n-1]
-		j.unverifiedSpareSegments = j.unverifiedSpareSegments[:n-1]
+	if n := len(j.leftoverPreallocatedSegments); n > 0 {
+		s := j.leftoverPreallocatedSegments[n-1]
+		j.leftoverPreallocatedSegments = j.leftoverPreallocatedSegments[:n-1]
 		j.mu.Unlock()
 		err := durable.Zero(s.f, 0, s.size, true, nil)
 		j.mu.Lock()
@@ -174,12 +174,12 @@ func (j *Journal) preallocateSegmentLocked() (*spareSegmentFile, error) {
 		return s, nil
 	}
 
-	size, err := j.nextSpareSizeLocked()
+	size, err := j.nextPreallocationSizeLocked()
 	if err != nil {
 		return nil, err
 	}
-	j.lastSpareNumber++
-	name := sparePrefix + strconv.Itoa(j.lastSpareNumber)
+	j.lastPreallocatedFileNumber++
+	name := preallocatedFilePrefix + strconv.Itoa(j.lastPreallocatedFileNumber)
 	j.mu.Unlock()
 	f, err := j.createSpareSegment(name, size)
 	j.mu.Lock()
@@ -204,13 +204,13 @@ func (j *Journal) lowSpaceError(err error) error {
 	return fmt.Errorf("%w: prepare segment in %s: %w", ErrLowSpace, filepath.Base(j.cfg.Dir), err)
 }
 
-// nextSpareSizeLocked returns the size in bytes of the next segment file to preallocate: segmentGrowthFactor times
+// nextPreallocationSizeLocked returns the size in bytes of the next segment file to preallocate: segmentGrowthFactor times
 // the previous size, limited by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota
 // is used up.
-func (j *Journal) nextSpareSizeLocked() (int64, error) {
+func (j *Journal) nextPreallocationSizeLocked() (int64, error) {
 	last := j.segments[len(j.segments)-1].Size
-	if n := len(j.spareSegments); n > 0 {
-		last = j.spareSegments[n-1].size
+	if n := len(j.preallocatedSegments); n > 0 {
+		last = j.preallocatedSegments[n-1].size
 	}
 	left := (j.cfg.MaxBytes - j.sizeLocked()) / segment.SectorSize * segment.SectorSize
 	size := min(max(last*segmentGrowthFactor, minSegmentSize), j.cfg.SegmentBytes, left)

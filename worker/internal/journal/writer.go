@@ -11,24 +11,24 @@ import (
 	"go.uber.org/zap"
 )
 
-// maxReusedBuffer is the capacity, in bytes, above which a batch's buffer is not kept for reuse.
-const maxReusedBuffer = 512 << 10
+// maxReusedBufferBytes is the capacity, in bytes, above which a batch's buffer is not kept for reuse.
+const maxReusedBufferBytes = 512 << 10
 
 // writer is the state of the writer goroutine.
 type writer struct {
-	f             File
-	header        segment.Header
-	sealer        *sealer
-	end           position // position after the last written record
-	segmentBytes  int64    // size of the segment in bytes
-	syncedSeq     uint64   // sequence number of the newest synced record; stored in the next write's header
-	dirty         bool     // something was written since the last sync
-	rate          rateMeter
-	epoch         bulkhead.Epoch // epoch of the newest written record
-	checkpointSeq uint64         // newest checkpoint record written
-	oldestSeq     uint64         // sequence number of the first retained record, as of the newest written record
-	buf           []byte
-	scratch       []byte
+	f                 File
+	header            segment.Header
+	sealer            *sealer
+	end               position // position after the last written record
+	segmentBytes      int64    // size of the segment in bytes
+	syncedSeq         uint64   // sequence number of the newest synced record; stored in the next write's header
+	dirty             bool     // something was written since the last sync
+	appendRate        rateMeter
+	epoch             bulkhead.Epoch // epoch of the newest written record
+	checkpointSeq     uint64         // newest checkpoint record written
+	oldestRetainedSeq uint64         // sequence number of the first retained record, as of the newest written record
+	buf               []byte
+	scratch           []byte
 }
 
 // writeLoop is the writer goroutine. It takes all queued records, writes them with as few disk writes as possible,
@@ -55,9 +55,9 @@ func (j *Journal) writeLoop() {
 const (
 	// The writer delays a batch to collect more records only if at least this many requests are running. With fewer,
 	// the delay would mostly add latency.
-	groupCommitMinRunningRequests = 8
-	groupCommitMinRate            = 2000 // records per second above which the load counts as high
-	groupCommitDelay              = 2 * time.Millisecond
+	groupCommitMinRunningRequests  = 8
+	groupCommitMinRecordsPerSecond = 2000 // records per second above which the load counts as high
+	groupCommitDelay               = 2 * time.Millisecond
 )
 
 // rateMeter estimates the rate of incoming records from moving averages of the batch size and of the
@@ -74,7 +74,9 @@ func (m *rateMeter) observe(records int, now time.Time) {
 	m.lastBatchAt = now
 }
 
-func (m *rateMeter) isHigh() bool { return m.avgBatchRecords > groupCommitMinRate*m.avgIntervalSeconds }
+func (m *rateMeter) isHigh() bool {
+	return m.avgBatchRecords > groupCommitMinRecordsPerSecond*m.avgIntervalSeconds
+}
 
 // nextBatch waits for queued records and returns them as a batch. It returns nil if the journal is
 // closing and nothing is queued.
@@ -87,12 +89,12 @@ func (j *Journal) nextBatch() *batch {
 		}
 		j.writerWake.Wait()
 	}
-	if j.openIntents >= groupCommitMinRunningRequests && j.writer.rate.isHigh() {
+	if j.numAttemptsAwaitingReceipt >= groupCommitMinRunningRequests && j.writer.appendRate.isHigh() {
 		j.mu.Unlock()
 		time.Sleep(groupCommitDelay)
 		j.mu.Lock()
 	}
-	j.writer.rate.observe(len(j.currentBatch.recordEnds), time.Now())
+	j.writer.appendRate.observe(len(j.currentBatch.recordEnds), time.Now())
 
 	b := j.currentBatch
 	var buf []byte
@@ -106,7 +108,7 @@ func (j *Journal) nextBatch() *batch {
 // writeBatch writes b, syncs it if necessary, and wakes the callers whose level has been reached.
 func (j *Journal) writeBatch(b *batch) error {
 	for done := 0; done < len(b.recordEnds); {
-		n, err := j.writeGroup(b, done)
+		n, err := j.writeRecordGroup(b, done)
 		if err != nil {
 			return err
 		}
@@ -138,9 +140,9 @@ func (j *Journal) finishWrite(b *batch) {
 	j.queuedBytes -= b.reservedDiskBytes
 	j.segmentFreeBytes = w.segmentBytes - w.end.off
 	if !w.dirty {
-		j.durableEnd = w.end
+		j.lastSyncedPosition = w.end
 	}
-	if cap(b.plaintext) <= maxReusedBuffer && len(j.freeBuffers) < 2 {
+	if cap(b.plaintext) <= maxReusedBufferBytes && len(j.freeBuffers) < 2 {
 		j.freeBuffers = append(j.freeBuffers, b.plaintext)
 	}
 	b.plaintext, b.recordEnds = nil, nil
@@ -150,11 +152,11 @@ func (j *Journal) finishWrite(b *batch) {
 	j.startPreallocationLocked()
 }
 
-// writeGroup makes one disk write (a group) with as many records of b as fit, beginning with the index from. It
+// writeRecordGroup makes one disk write (a group) with as many records of b as fit, beginning with the index from. It
 // returns how many records it wrote.
-func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
+func (j *Journal) writeRecordGroup(b *batch, from int) (n int, err error) {
 	w := &j.writer
-	n = b.countFitting(from, w.segmentBytes-w.end.off)
+	n = b.countRecordsThatFit(from, w.segmentBytes-w.end.off)
 	if n == 0 {
 		return j.startSegment(b, from)
 	}
@@ -168,9 +170,9 @@ func (j *Journal) writeGroup(b *batch, from int) (n int, err error) {
 	return n, nil
 }
 
-// countFitting returns how many records of b, starting at index from, fit into one disk write (a group) that takes at
+// countRecordsThatFit returns how many records of b, starting at index from, fit into one disk write (a group) that takes at
 // most room bytes on disk. A record is never separated from the diagnostic details that were appended with it.
-func (b *batch) countFitting(from int, room int64) int {
+func (b *batch) countRecordsThatFit(from int, room int64) int {
 	end := len(b.recordEnds)
 	for _, update := range b.headerUpdates {
 		if update.epoch != 0 && update.recordIndex > from { // all records of a group have the same epoch
@@ -178,9 +180,9 @@ func (b *batch) countFitting(from int, room int64) int {
 		}
 	}
 	for ; end > from; end-- {
-		size := b.recordEnds[end-1] - b.offsetOf(from)
+		size := b.recordEnds[end-1] - b.recordOffset(from)
 		tooLong := end > from+1 && size > maxGroupPlaintext
-		endsInDetails := b.plaintext[b.offsetOf(end-1)] == byte(kindDetails)
+		endsInDetails := b.plaintext[b.recordOffset(end-1)] == byte(kindDetails)
 		if !tooLong && !endsInDetails && diskSpaceFor(size) <= room {
 			break
 		}
@@ -188,8 +190,8 @@ func (b *batch) countFitting(from int, room int64) int {
 	return end - from
 }
 
-// offsetOf returns the offset in b.plaintext of the record with index i.
-func (b *batch) offsetOf(i int) int {
+// recordOffset returns the offset in b.plaintext of the record with index i.
+func (b *batch) recordOffset(i int) int {
 	if i == 0 {
 		return 0
 	}
@@ -202,7 +204,7 @@ func (w *writer) encodeGroup(dst []byte, b *batch, from, n int, incarnation uint
 	for _, update := range b.headerUpdates {
 		if update.recordIndex >= from && update.recordIndex < from+n {
 			w.checkpointSeq = max(w.checkpointSeq, update.checkpointSeq)
-			w.oldestSeq = max(w.oldestSeq, update.oldestSeq)
+			w.oldestRetainedSeq = max(w.oldestRetainedSeq, update.oldestSeq)
 			w.epoch = max(w.epoch, update.epoch)
 		}
 	}
@@ -210,9 +212,9 @@ func (w *writer) encodeGroup(dst []byte, b *batch, from, n int, incarnation uint
 	first := b.firstSeq + uint64(from)
 	g := segment.Group{
 		First: first, Last: first + uint64(n) - 1, Floor: w.syncedSeq, Epoch: w.epoch,
-		Incarnation: incarnation, Checkpoint: w.checkpointSeq, Oldest: w.oldestSeq,
+		Incarnation: incarnation, Checkpoint: w.checkpointSeq, Oldest: w.oldestRetainedSeq,
 	}
-	w.buf, w.scratch = w.sealer.seal(dst, w.scratch, g, b.plaintext[b.offsetOf(from):b.recordEnds[from+n-1]], &w.end.hash)
+	w.buf, w.scratch = w.sealer.seal(dst, w.scratch, g, b.plaintext[b.recordOffset(from):b.recordEnds[from+n-1]], &w.end.hash)
 	w.end.seq = g.Last
 }
 
@@ -235,7 +237,7 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 		return 0, err
 	}
 
-	n = b.countFitting(from, s.size-segment.SectorSize)
+	n = b.countRecordsThatFit(from, s.size-segment.SectorSize)
 	old := w.f
 	w.f = s.f
 	w.header = h
@@ -251,7 +253,7 @@ func (j *Journal) startSegment(b *batch, from int) (n int, err error) {
 	w.syncedSeq = w.end.seq
 	j.mu.Lock()
 	j.segments = append(j.segments, segmentFile{h})
-	j.durableEnd = w.end
+	j.lastSyncedPosition = w.end
 	j.mu.Unlock()
 	if err := old.Close(); err != nil { // it is synced, so no data can be lost
 		j.log.Warn("close full journal segment", zap.Error(err))
@@ -279,7 +281,7 @@ func (j *Journal) activateSpareSegment(s *spareSegmentFile, first uint64) error 
 func (j *Journal) takeSpareSegment() (*spareSegmentFile, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for len(j.spareSegments) == 0 {
+	for len(j.preallocatedSegments) == 0 {
 		if !j.preallocating { // waitForSpaceLocked prevents this
 			return nil, fmt.Errorf("%w: no segment is prepared", ErrLowSpace)
 		}
@@ -288,8 +290,8 @@ func (j *Journal) takeSpareSegment() (*spareSegmentFile, error) {
 		<-changed
 		j.mu.Lock()
 	}
-	s := j.spareSegments[0]
-	j.spareSegments = j.spareSegments[1:]
+	s := j.preallocatedSegments[0]
+	j.preallocatedSegments = j.preallocatedSegments[1:]
 	j.segmentFreeBytes = s.size - segment.SectorSize
 	return s, nil
 }
@@ -321,7 +323,7 @@ func (j *Journal) failPermanently(b *batch, cause error) {
 			}
 		}
 	}
-	j.failUnackedLocked(j.fatalDiskErr)
+	j.failReplicationWaitersLocked(j.fatalDiskErr)
 	j.currentBatch = j.newBatch(nil)
 	j.notifySpaceLocked()
 }

@@ -20,8 +20,8 @@ func bootTime(t testing.TB) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// mapPage returns the supervisor's lease page and a worker's mapping of it.
-func mapPage(t testing.TB) (*cluster.Page, *Page) {
+// newSharedMemoryLease returns the supervisor's lease page and a worker's mapping of it.
+func newSharedMemoryLease(t testing.TB) (*cluster.Page, *Page) {
 	t.Helper()
 	supervisor, err := cluster.NewPage()
 	if err != nil {
@@ -41,7 +41,7 @@ func mapPage(t testing.TB) (*cluster.Page, *Page) {
 }
 
 func TestLeaseCheckFailsShortlyBeforeExpiry(t *testing.T) {
-	supervisor, worker := mapPage(t)
+	supervisor, worker := newSharedMemoryLease(t)
 	for _, c := range []struct {
 		until int64
 		held  bool
@@ -64,7 +64,7 @@ func TestLeaseCheckFailsShortlyBeforeExpiry(t *testing.T) {
 	}
 }
 
-func TestMemoryMappingLeaseFromAPipeFails(t *testing.T) {
+func TestMappingSharedLeaseMemoryFailsIfFileIsAPipe(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestMemoryMappingLeaseFromAPipeFails(t *testing.T) {
 }
 
 func BenchmarkCheck(b *testing.B) {
-	supervisor, worker := mapPage(b)
+	supervisor, worker := newSharedMemoryLease(b)
 	for name, until := range map[string]int64{"unlimited": math.MaxInt64, "limited": int64(bootTime(b) + time.Hour)} {
 		b.Run(name, func(b *testing.B) {
 			supervisor.SetDeadline(until)

@@ -14,9 +14,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// buildMaskersAndLabels derives from r.policies the maskers that hide sensitive values, and the labels that mark
+// buildPIIMaskersAndAILabels derives from r.policies the maskers that hide sensitive values, and the labels that mark
 // responses as AI-generated.
-func (r *ruleSet) buildMaskersAndLabels() {
+func (r *ruleSet) buildPIIMaskersAndAILabels() {
 	var all, platform []pii.Rule
 	for _, p := range r.policies {
 		if p.Spec.Masking != nil {
@@ -27,11 +27,11 @@ func (r *ruleSet) buildMaskersAndLabels() {
 			}
 		}
 		if labels := p.Spec.Labels; labels != nil {
-			r.labels.Header = r.labels.Header || labels.Header
-			r.labels.Text = cmp.Or(r.labels.Text, labels.Text)
+			r.aiGeneratedLabels.Header = r.aiGeneratedLabels.Header || labels.Header
+			r.aiGeneratedLabels.Text = cmp.Or(r.aiGeneratedLabels.Text, labels.Text)
 		}
 	}
-	r.masker, r.platformMasker = pii.New(all), pii.New(platform)
+	r.masker, r.platformPolicyMasker = pii.New(all), pii.New(platform)
 }
 
 // collectInstructions gathers the texts that the gateway adds to the system prompt: first those of r.policies,
@@ -40,14 +40,14 @@ func (r *ruleSet) collectInstructions(candidates []control.Instructions, project
 	var versions []string
 	for _, p := range r.policies {
 		if text := p.Spec.Instructions; text != "" {
-			r.instructions = append(r.instructions, text)
+			r.systemPromptAdditions = append(r.systemPromptAdditions, text)
 			versions = append(versions, fmt.Sprintf("%s@%.4x", p.ID(), sha256.Sum256([]byte(text))))
 		}
 	}
 	for _, c := range candidates {
 		appliesToEnv := len(c.Spec.Environments) == 0 || slices.Contains(c.Spec.Environments, env)
 		if c.Project == project && appliesToEnv {
-			r.instructions = append(r.instructions, c.Spec.FullText())
+			r.systemPromptAdditions = append(r.systemPromptAdditions, c.Spec.FullText())
 			versions = append(versions, c.Name+"@"+strconv.Itoa(c.Spec.Version))
 		}
 	}
@@ -71,13 +71,13 @@ func (v *View) RedactTag(project, env, account, text string) string {
 		return ""
 	}
 	masker := v.Masker(&control.Key{Project: project, Env: env, Account: account})
-	return masker.Redact(v.tagMasker.Redact(text, ""), "")
+	return masker.Redact(v.usageTagMasker.Redact(text, ""), "")
 }
 
 // RedactForLog returns a prompt or response, which may be JSON, with all values redacted that a
 // built-in detector or one of the key's policies finds.
 func (v *View) RedactForLog(key *control.Key, text []byte) string {
-	return string(v.Masker(key).RedactJSON(v.textMasker.RedactJSON(text)))
+	return string(v.Masker(key).RedactJSON(v.defaultTextMasker.RedactJSON(text)))
 }
 
 // RedactForCheck returns text from a request in the form in which it may be sent to the external content check
@@ -88,9 +88,9 @@ func (v *View) RedactForCheck(key *control.Key, p *control.Policy, text, field s
 	rules := v.rulesFor(key)
 	masker := rules.masker
 	if p.Tenant == "" {
-		masker = rules.platformMasker
+		masker = rules.platformPolicyMasker
 	}
-	return v.textMasker.Redact(masker.Redact(text, field), field)
+	return v.defaultTextMasker.Redact(masker.Redact(text, field), field)
 }
 
 // LogContent returns how the prompts and responses of key are logged: manifest.ContentNone,
@@ -104,14 +104,14 @@ func (v *View) TracesContent(key *control.Key) bool {
 }
 
 // Labels returns how responses to key are marked as AI-generated.
-func (v *View) Labels(key *control.Key) manifest.Labels { return v.rulesFor(key).labels }
+func (v *View) Labels(key *control.Key) manifest.Labels { return v.rulesFor(key).aiGeneratedLabels }
 
 // Instructions returns the text that is placed above the system prompt of the key's requests, and
 // the names and versions of its parts. Both are empty if there are no instructions. Variables are
 // expanded only from the configuration, never from the request.
 func (v *View) Instructions(tenant bulkhead.TenantID, key *control.Key) (text, versions string) {
 	rules := v.rulesFor(key)
-	if len(rules.instructions) == 0 {
+	if len(rules.systemPromptAdditions) == 0 {
 		return "", ""
 	}
 	variables := map[string]string{
@@ -121,5 +121,5 @@ func (v *View) Instructions(tenant bulkhead.TenantID, key *control.Key) (text, v
 		"service":     v.serviceName(key),
 		"owner":       key.Owner,
 	}
-	return manifest.ExpandVariables(strings.Join(rules.instructions, "\n\n"), variables), rules.instructionVersions
+	return manifest.ExpandVariables(strings.Join(rules.systemPromptAdditions, "\n\n"), variables), rules.instructionVersions
 }

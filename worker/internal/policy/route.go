@@ -41,14 +41,14 @@ func (v *View) Route(key *control.Key, model string) (Route, error) {
 		return route, bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
 	}
 	rules := v.rulesFor(key)
-	route.Latency = shorterLimit(rules.maxLatency, route.MaxLatency)
-	route.TTFT = shorterLimit(rules.maxTTFT, route.MaxTTFT)
+	route.Latency = shorterTimeLimit(rules.maxLatency, route.MaxLatency)
+	route.TTFT = shorterTimeLimit(rules.maxTTFT, route.MaxTTFT)
 	return route, nil
 }
 
-// shorterLimit returns the shorter of limit and the duration in text. A limit of 0 and an empty
+// shorterTimeLimit returns the shorter of limit and the duration in text. A limit of 0 and an empty
 // text both mean no limit.
-func shorterLimit(limit time.Duration, text string) time.Duration {
+func shorterTimeLimit(limit time.Duration, text string) time.Duration {
 	if text == "" {
 		return limit
 	}
@@ -60,9 +60,9 @@ func shorterLimit(limit time.Duration, text string) time.Duration {
 }
 
 var (
-	// optionalHostedTools lists provider-run tools that are removed from a request by default instead of causing a
+	// providerToolsStrippedByDefault lists provider-run tools that are removed from a request by default instead of causing a
 	// refusal, because coding agents offer them on their own initiative and work without them.
-	optionalHostedTools = []string{"web_search", "web_fetch", "image_generation"}
+	providerToolsStrippedByDefault = []string{"web_search", "web_fetch", "image_generation"}
 
 	// clientTools are executed by the client, so they are allowed by default.
 	clientTools = []string{
@@ -80,7 +80,7 @@ func (r *Route) Permission(kind string) (permission string, hosted bool) {
 		permission = manifest.Allow
 	case matches(manifest.UnknownFields): // an unrecognized request field, which might enable extra provider features
 		permission = manifest.Strip
-	case slices.ContainsFunc(optionalHostedTools, matches):
+	case slices.ContainsFunc(providerToolsStrippedByDefault, matches):
 		permission, hosted = manifest.Strip, true
 	case slices.ContainsFunc(clientTools, matches):
 		permission = manifest.Allow

@@ -41,7 +41,7 @@ func TestExactRouteWinsOverLongestWildcard(t *testing.T) {
 	}
 }
 
-func TestShortestLatencyLimitApplies(t *testing.T) {
+func TestShortestLatencyLimitOfRouteAndPoliciesApplies(t *testing.T) {
 	p := &control.TenantConfig{
 		Projects: map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {}, "test": {}}}},
 		Routes:   map[string]manifest.Route{"m": {Targets: []manifest.Target{{}}, MaxLatency: "5s"}},

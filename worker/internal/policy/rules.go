@@ -23,12 +23,12 @@ type ruleSet struct {
 
 	maxLatency, maxTTFT time.Duration // the shortest limits of all policies; 0 means none
 
-	masker         *pii.Masker // nil if no policy masks values
-	platformMasker *pii.Masker // like masker, but without the tenant's own policies
-	labels         manifest.Labels
+	masker               *pii.Masker // nil if no policy masks values
+	platformPolicyMasker *pii.Masker // like masker, but without the tenant's own policies
+	aiGeneratedLabels    manifest.Labels
 
-	instructions        []string // texts whose variables have not been expanded
-	instructionVersions string   // NAME@VERSION of each added system prompt, for receipt.Receipt.Instructions
+	systemPromptAdditions []string // texts whose variables have not been expanded
+	instructionVersions   string   // NAME@VERSION of each added system prompt, for receipt.Receipt.Instructions
 }
 
 // newRuleSet returns the rules of an environment. account may be empty, which leaves out the
@@ -48,10 +48,10 @@ func newRuleSet(config *control.TenantConfig, project, env, account string) *rul
 		}
 		rules.policies = append(rules.policies, p)
 		rules.settings = rules.settings.WithPolicies(&p.Spec)
-		rules.maxLatency = shorterLimit(rules.maxLatency, p.Spec.MaxLatency)
-		rules.maxTTFT = shorterLimit(rules.maxTTFT, p.Spec.MaxTTFT)
+		rules.maxLatency = shorterTimeLimit(rules.maxLatency, p.Spec.MaxLatency)
+		rules.maxTTFT = shorterTimeLimit(rules.maxTTFT, p.Spec.MaxTTFT)
 	}
-	rules.buildMaskersAndLabels()
+	rules.buildPIIMaskersAndAILabels()
 	rules.collectInstructions(config.Instructions, project, env)
 	return rules
 }
@@ -80,7 +80,7 @@ func (v *View) CheckAccess(key *control.Key, endpoint bulkhead.Endpoint, model s
 		return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "This API key may not use this endpoint.")
 	}
 	rules := v.rulesFor(key)
-	if !listAllows(key.Models, model) || !listAllows(rules.allowedModels, model) {
+	if !allowlistPermitsModel(key.Models, model) || !allowlistPermitsModel(rules.allowedModels, model) {
 		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.").WithParam("model")
 	}
 
@@ -95,14 +95,14 @@ func (v *View) CheckAccess(key *control.Key, endpoint bulkhead.Endpoint, model s
 	return nil
 }
 
-// listAllows reports whether model matches one of the patterns. An empty list allows every model.
-func listAllows(patterns []string, model string) bool {
+// allowlistPermitsModel reports whether model matches one of the patterns. An empty list allows every model.
+func allowlistPermitsModel(patterns []string, model string) bool {
 	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(pattern string) bool { return manifest.MatchesModel(pattern, model) })
 }
 
 // allowsModel reports whether the environment and its policies allow model.
 func (r *ruleSet) allowsModel(model string) bool {
-	return listAllows(r.allowedModels, model) && r.policyForbidding(model) == nil
+	return allowlistPermitsModel(r.allowedModels, model) && r.policyForbidding(model) == nil
 }
 
 // policyForbidding returns the first policy that forbids model, or nil.

@@ -11,7 +11,7 @@ import (
 )
 
 // The worker must check keys itself, because the gateway's table may be outdated.
-func TestInvalidKeysAreRejected(t *testing.T) {
+func TestInvalidAPIKeysAreRejected(t *testing.T) {
 	now := time.Now()
 	v := NewView(&control.TenantConfig{Keys: []control.Key{{ID: "live"}, {ID: "paused", Suspended: true}, {ID: "revoked", Revoked: true}, {ID: "old", ExpiresAt: now}}})
 	for id, want := range map[bulkhead.KeyID]bulkhead.Code{"paused": bulkhead.CodeKeySuspended, "revoked": bulkhead.CodeInvalidAPIKey, "old": bulkhead.CodeInvalidAPIKey, "none": bulkhead.CodeInvalidAPIKey} {
@@ -24,7 +24,7 @@ func TestInvalidKeysAreRejected(t *testing.T) {
 	}
 }
 
-func TestAddingAPolicyNeverAllowsMore(t *testing.T) {
+func TestAddingAPolicyNeverGrantsAdditionalAccess(t *testing.T) {
 	models, endpoints := []string{"fast", "solo", "big"}, []string{"chat/completions", "embeddings", "messages"}
 	subset := func(t *rapid.T, name string, from []string) (out []string) {
 		for _, s := range from {

@@ -37,25 +37,25 @@ type View struct {
 	// accountRules overrides envRules for the service accounts that a policy names.
 	accountRules map[envAccountID]*ruleSet
 
-	// These maskers apply even without a policy. tagMasker leaves email and IP addresses alone,
+	// These maskers apply even without a policy. usageTagMasker leaves email and IP addresses alone,
 	// because clients use them as user tags on purpose.
-	tagMasker  *pii.Masker
-	textMasker *pii.Masker
+	usageTagMasker    *pii.Masker
+	defaultTextMasker *pii.Masker
 }
 
 // NewView returns the view of config, which must not be modified afterwards.
 func NewView(config *control.TenantConfig) *View {
 	v := &View{
-		Config:       config,
-		timeZone:     time.UTC,
-		keys:         make(map[bulkhead.KeyID]*control.Key, len(config.Keys)),
-		accounts:     make(map[accountID]*control.Account, len(config.Accounts)),
-		providers:    make(map[string]*control.Provider, len(config.Providers)),
-		prices:       make(map[modelID]control.PriceSchedule, len(config.Prices.Entries)),
-		envRules:     map[envID]*ruleSet{},
-		accountRules: map[envAccountID]*ruleSet{},
-		tagMasker:    maskerWithoutDetectors("email", "ip"),
-		textMasker:   maskerWithoutDetectors(),
+		Config:            config,
+		timeZone:          time.UTC,
+		keys:              make(map[bulkhead.KeyID]*control.Key, len(config.Keys)),
+		accounts:          make(map[accountID]*control.Account, len(config.Accounts)),
+		providers:         make(map[string]*control.Provider, len(config.Providers)),
+		prices:            make(map[modelID]control.PriceSchedule, len(config.Prices.Entries)),
+		envRules:          map[envID]*ruleSet{},
+		accountRules:      map[envAccountID]*ruleSet{},
+		usageTagMasker:    maskerWithoutDetectors("email", "ip"),
+		defaultTextMasker: maskerWithoutDetectors(),
 	}
 	if zone, err := time.LoadLocation(config.Tenant.TimeZone); err == nil {
 		v.timeZone = zone
@@ -77,14 +77,14 @@ func NewView(config *control.TenantConfig) *View {
 	}
 	for project, spec := range config.Projects {
 		for env := range spec.Environments {
-			v.indexRules(envID{project, env})
+			v.buildEnvironmentRules(envID{project, env})
 		}
 	}
 	return v
 }
 
-// indexRules builds the rule sets of an environment and of its accounts that a policy names.
-func (v *View) indexRules(id envID) {
+// buildEnvironmentRules builds the rule sets of an environment and of its accounts that a policy names.
+func (v *View) buildEnvironmentRules(id envID) {
 	config := v.Config
 	v.envRules[id] = newRuleSet(config, id.project, id.env, "")
 	for _, account := range config.Accounts {
@@ -122,7 +122,7 @@ func (v *View) Models(key *control.Key) []string {
 	var names []string
 	rules := v.rulesFor(key)
 	for name := range v.Config.Routes {
-		if !isWildcard(name) && listAllows(key.Models, name) && rules.allowsModel(name) {
+		if !isWildcard(name) && allowlistPermitsModel(key.Models, name) && rules.allowsModel(name) {
 			names = append(names, name)
 		}
 	}

@@ -22,7 +22,7 @@ func TestDiskHoldsCiphertextOnly(t *testing.T) {
 	if _, err := j.Begin(1, nil); err != nil {
 		t.Fatal(err)
 	}
-	receipts := fullOrShort(2000, 200)
+	receipts := countForTestMode(2000, 200)
 	appendReceipts(t, j, receipts)
 	cfg := testConfig(t, j)
 	l := mustOpen(t, cfg)

@@ -53,19 +53,19 @@ const (
 // indexState is the database's metadata entry. Every transaction updates it.
 type indexState struct {
 	salt                    [16]byte
-	appliedSeq              uint64 // sequence number of the last journal record that has been indexed
+	lastIndexedSeq          uint64 // sequence number of the last journal record that has been indexed
 	newestReceiptNumber     uint64 // running number of the newest receipt; the first is 1
 	lastPrunedReceiptNumber uint64 // running number of the newest receipt that has been deleted
-	contentSize             uint64 // total bytes of the logged prompts and responses of all blocks
+	loggedTextBytes         uint64 // total bytes of the logged prompts and responses of all blocks
 }
 
 func (s *indexState) encode() []byte {
 	b := append(make([]byte, 0, stateLen), stateVersion)
 	b = append(b, s.salt[:]...)
-	b = binary.BigEndian.AppendUint64(b, s.appliedSeq)
+	b = binary.BigEndian.AppendUint64(b, s.lastIndexedSeq)
 	b = binary.BigEndian.AppendUint64(b, s.newestReceiptNumber)
 	b = binary.BigEndian.AppendUint64(b, s.lastPrunedReceiptNumber)
-	return binary.BigEndian.AppendUint64(b, s.contentSize)
+	return binary.BigEndian.AppendUint64(b, s.loggedTextBytes)
 }
 
 func (s *indexState) decode(b []byte) error {
@@ -73,10 +73,10 @@ func (s *indexState) decode(b []byte) error {
 		return fmt.Errorf("%w: state of %d bytes", errDamaged, len(b))
 	}
 	copy(s.salt[:], b[1:])
-	s.appliedSeq = binary.BigEndian.Uint64(b[17:])
+	s.lastIndexedSeq = binary.BigEndian.Uint64(b[17:])
 	s.newestReceiptNumber = binary.BigEndian.Uint64(b[25:])
 	s.lastPrunedReceiptNumber = binary.BigEndian.Uint64(b[33:])
-	s.contentSize = binary.BigEndian.Uint64(b[41:])
+	s.loggedTextBytes = binary.BigEndian.Uint64(b[41:])
 	return nil
 }
 
@@ -85,11 +85,11 @@ type arrivalTime [arrivalTimestampLen]byte
 
 // blockKey is the decoded database key of a block of receipts.
 type blockKey struct {
-	lastSeq             uint64 // journal sequence number of the newest receipt
-	newestReceiptNumber uint64 // running number of the newest receipt; the first is 1
-	numReceipts         int
-	oldest, newest      arrivalTime
-	contentSize         uint32 // bytes of prompts and responses that the journal holds for the block's requests
+	lastSeq                      uint64 // journal sequence number of the newest receipt
+	newestReceiptNumber          uint64 // running number of the newest receipt; the first is 1
+	numReceipts                  int
+	oldestArrival, newestArrival arrivalTime
+	loggedTextBytes              uint32 // bytes of prompts and responses that the journal holds for the block's requests
 }
 
 func (k *blockKey) encode() []byte {
@@ -97,8 +97,8 @@ func (k *blockKey) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, ^k.lastSeq)
 	b = binary.BigEndian.AppendUint64(b, k.newestReceiptNumber)
 	b = binary.BigEndian.AppendUint16(b, uint16(k.numReceipts))
-	b = append(b, k.oldest[:]...)
-	return binary.BigEndian.AppendUint32(append(b, k.newest[:]...), k.contentSize)
+	b = append(b, k.oldestArrival[:]...)
+	return binary.BigEndian.AppendUint32(append(b, k.newestArrival[:]...), k.loggedTextBytes)
 }
 
 func (k *blockKey) decode(b []byte) error {
@@ -108,9 +108,9 @@ func (k *blockKey) decode(b []byte) error {
 	k.lastSeq = ^binary.BigEndian.Uint64(b[1:])
 	k.newestReceiptNumber = binary.BigEndian.Uint64(b[9:])
 	k.numReceipts = int(binary.BigEndian.Uint16(b[17:]))
-	copy(k.oldest[:], b[19:])
-	copy(k.newest[:], b[25:])
-	k.contentSize = binary.BigEndian.Uint32(b[31:])
+	copy(k.oldestArrival[:], b[19:])
+	copy(k.newestArrival[:], b[25:])
+	k.loggedTextBytes = binary.BigEndian.Uint32(b[31:])
 	if k.numReceipts == 0 || uint64(k.numReceipts) > k.newestReceiptNumber {
 		return fmt.Errorf("%w: block of %d receipts", errDamaged, k.numReceipts)
 	}
@@ -119,11 +119,11 @@ func (k *blockKey) decode(b []byte) error {
 
 // mayContain reports whether the block can contain receipts of the request with the given ID.
 func (k *blockKey) mayContain(id [requestIDLen]byte) bool {
-	return bytes.Compare(k.oldest[:], id[:arrivalTimestampLen]) <= 0 && bytes.Compare(id[:arrivalTimestampLen], k.newest[:]) <= 0
+	return bytes.Compare(k.oldestArrival[:], id[:arrivalTimestampLen]) <= 0 && bytes.Compare(id[:arrivalTimestampLen], k.newestArrival[:]) <= 0
 }
 
-// block collects receipts until it is written to the database.
-type block struct {
+// receiptBlock collects receipts until it is written to the database.
+type receiptBlock struct {
 	blockKey
 	plaintext       []byte
 	words           map[string]bool // distinct words of the block's logged texts
@@ -131,13 +131,13 @@ type block struct {
 }
 
 // add appends the receipt raw of journal record seq, and its details.
-func (b *block) add(seq uint64, id [requestIDLen]byte, raw, details []byte) {
+func (b *receiptBlock) add(seq uint64, id [requestIDLen]byte, raw, details []byte) {
 	at := arrivalTime(id[:arrivalTimestampLen])
-	if b.numReceipts == 0 || bytes.Compare(at[:], b.oldest[:]) < 0 {
-		b.oldest = at
+	if b.numReceipts == 0 || bytes.Compare(at[:], b.oldestArrival[:]) < 0 {
+		b.oldestArrival = at
 	}
-	if b.numReceipts == 0 || bytes.Compare(at[:], b.newest[:]) > 0 {
-		b.newest = at
+	if b.numReceipts == 0 || bytes.Compare(at[:], b.newestArrival[:]) > 0 {
+		b.newestArrival = at
 	}
 	b.lastSeq = seq
 	b.numReceipts++
@@ -145,12 +145,12 @@ func (b *block) add(seq uint64, id [requestIDLen]byte, raw, details []byte) {
 	b.plaintext = append(append(b.plaintext, '\n'), details...)
 }
 
-func (b *block) isFull() bool {
+func (b *receiptBlock) isFull() bool {
 	return b.numReceipts >= maxBlockReceipts || len(b.plaintext) >= maxBlockBytes || len(b.words) >= maxBlockWords
 }
 
 // encrypt returns the database key and value of the block, in newly allocated memory.
-func (b *block) encrypt(aead cipher.AEAD) (key, value []byte) {
+func (b *receiptBlock) encrypt(aead cipher.AEAD) (key, value []byte) {
 	key = b.encode()
 	maxLen := s2.MaxEncodedLen(len(b.plaintext))
 	value = s2.Encode(make([]byte, maxLen, maxLen+gcmTagLen), b.plaintext)

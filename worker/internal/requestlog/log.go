@@ -56,12 +56,12 @@ type Log struct {
 	log        *zap.Logger
 	newRecords chan struct{} // signals Run that the journal has new records; capacity 1
 
-	mu        sync.RWMutex // read-locked while store is used, write-locked while it is replaced
-	store     *store       // nil after Close
-	catchUpMu sync.Mutex   // allows one writer at a time; must be acquired before mu
-	cursor    *journal.Cursor
+	mu         sync.RWMutex // read-locked while store is used, write-locked while it is replaced
+	store      *store       // nil after Close
+	indexingMu sync.Mutex   // allows one writer at a time; must be acquired before mu
+	cursor     *journal.Cursor
 
-	caughtUpState atomic.Pointer[indexState] // state after the last catch-up; nil before the first
+	stateAfterLastIndexing atomic.Pointer[indexState] // state after the last catch-up; nil before the first
 }
 
 // Open opens the request log in cfg.Dir, or creates an empty one if the existing files cannot be
@@ -113,7 +113,7 @@ func (l *Log) openExisting() (*store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if head, _ := l.cfg.Source.Head(); s.state.appliedSeq > head {
+	if head, _ := l.cfg.Source.Head(); s.state.lastIndexedSeq > head {
 		return nil, errors.Join(fmt.Errorf("%w: it is ahead of the journal", errDamaged), s.close())
 	}
 	return s, nil
@@ -129,8 +129,8 @@ func (l *Log) openEmpty() (*store, error) {
 // ContentSize returns the total size of the logged prompts and responses up to the journal record seq,
 // which is the last one that has been indexed. It never blocks.
 func (l *Log) ContentSize() (size int64, seq uint64) {
-	if s := l.caughtUpState.Load(); s != nil {
-		return int64(s.contentSize), s.appliedSeq
+	if s := l.stateAfterLastIndexing.Load(); s != nil {
+		return int64(s.loggedTextBytes), s.lastIndexedSeq
 	}
 	return 0, 0
 }
@@ -172,8 +172,8 @@ func (l *Log) Run(ctx context.Context) error {
 
 // CatchUp indexes all durable records of the journal. If the database fails, CatchUp rebuilds it once.
 func (l *Log) CatchUp(ctx context.Context) error {
-	l.catchUpMu.Lock()
-	defer l.catchUpMu.Unlock()
+	l.indexingMu.Lock()
+	defer l.indexingMu.Unlock()
 	err := l.catchUpOnce(ctx)
 	if err == nil || ctx.Err() != nil || !isFixedByRebuild(err) {
 		return err
@@ -187,8 +187,8 @@ func (l *Log) CatchUp(ctx context.Context) error {
 
 // Rebuild deletes the index and recreates it from the journal.
 func (l *Log) Rebuild(ctx context.Context) error {
-	l.catchUpMu.Lock()
-	defer l.catchUpMu.Unlock()
+	l.indexingMu.Lock()
+	defer l.indexingMu.Unlock()
 	if err := l.replaceStore(); err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (l *Log) catchUpOnce(ctx context.Context) (err error) {
 	if l.store == nil {
 		return ErrClosed
 	}
-	defer func() { l.caughtUpState.Store(l.store.publishedState.Load()) }()
+	defer func() { l.stateAfterLastIndexing.Store(l.store.publishedState.Load()) }()
 
 	head, _ := l.cfg.Source.Head()
 	if l.store.appliedSeq() >= head {
@@ -262,7 +262,7 @@ func (l *Log) catchUpOnce(ctx context.Context) (err error) {
 	err = l.cursor.Read(func(r journal.Record) error {
 		seen = r.Seq
 		if !r.Kind.IsReceipt() {
-			return b.addNote(r.Seq, ParseNote(r))
+			return b.addLoggedTextOrScore(r.Seq, ParseNote(r))
 		}
 		if err := ctx.Err(); err != nil {
 			return err
@@ -281,8 +281,8 @@ func (l *Log) catchUpOnce(ctx context.Context) (err error) {
 
 // Close closes the database and writes the manifest of its files, so that the next Open can trust them.
 func (l *Log) Close() error {
-	l.catchUpMu.Lock()
-	defer l.catchUpMu.Unlock()
+	l.indexingMu.Lock()
+	defer l.indexingMu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.store == nil {

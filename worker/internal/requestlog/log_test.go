@@ -26,8 +26,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// fullOrShort returns short if the tests run with -short, and otherwise full.
-func fullOrShort(full, short int) int {
+// countForTestMode returns short if the tests run with -short, and otherwise full.
+func countForTestMode(full, short int) int {
 	if testing.Short() {
 		return short
 	}
@@ -170,7 +170,7 @@ func TestQueryAppliesEachFilter(t *testing.T) {
 func TestCleanlyClosedIndexIsReused(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	for round := 1; round <= fullOrShort(6, 2); round++ {
+	for round := 1; round <= countForTestMode(6, 2); round++ {
 		l := mustOpen(t, cfg)
 		if round > 1 && l.AppliedSeq() == 0 {
 			t.Fatalf("round %d: a cleanly closed request log was rebuilt", round)
@@ -219,7 +219,7 @@ func TestIndexIsRebuiltWhenEncryptionKeyDiffers(t *testing.T) {
 	}
 }
 
-func TestIndexAheadOfJournalIsRebuilt(t *testing.T) {
+func TestIndexWithRecordsThatJournalLacksIsRebuilt(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
 	appendReceipts(t, j, 10)
@@ -306,7 +306,7 @@ func TestDamagedBlockCausesRebuildDuringQuery(t *testing.T) {
 		"empty": func(txn *badger.Txn, key []byte) error { return txn.Set(key, nil) },
 	}
 	for name, do := range corrupt {
-		for i := 0; i < 5; i += fullOrShort(1, 4) {
+		for i := 0; i < 5; i += countForTestMode(1, 4) {
 			txn := l.store.db.NewTransaction(true)
 			it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{blockPrefix}})
 			it.Rewind()
@@ -351,7 +351,7 @@ func TestFilesAreAccessibleOnlyToOwner(t *testing.T) {
 	}
 }
 
-func TestRunIndexesNewRecordsAfterNotify(t *testing.T) {
+func TestBackgroundLoopIndexesNewJournalRecordsWhenNotified(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
 	cfg.Delay = time.Millisecond
@@ -377,9 +377,9 @@ func TestRunIndexesNewRecordsAfterNotify(t *testing.T) {
 	}
 }
 
-func TestRecordsDroppedFromJournalArePruned(t *testing.T) {
+func TestRecordsDeletedFromJournalAreRemovedFromIndex(t *testing.T) {
 	j := testJournal(t)
-	n := fullOrShort(5000, 1200)
+	n := countForTestMode(5000, 1200)
 	appendReceipts(t, j, n)
 	l := mustOpen(t, testConfig(t, j))
 	if got := querySeqs(t, l, Filter{}); len(got) != n {
@@ -429,7 +429,7 @@ func TestBadgerLevel0TablesAreCompactedDuringLongWrite(t *testing.T) {
 func TestBadgerLevel0TablesAreCompactedAcrossRestarts(t *testing.T) {
 	j := testJournal(t)
 	cfg := testConfig(t, j)
-	for range fullOrShort(3*maxLevel0Tables, maxLevel0Tables+2) {
+	for range countForTestMode(3*maxLevel0Tables, maxLevel0Tables+2) {
 		l := mustOpen(t, cfg)
 		appendReceipts(t, j, 5)
 		querySeqs(t, l, Filter{})

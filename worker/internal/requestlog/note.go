@@ -44,15 +44,15 @@ func ParseNote(r journal.Record) Note {
 	return Note{Kind: r.Kind, Request: bulkhead.RequestID(r.Data[:requestIDSize]), Data: r.Data[requestIDSize:]}
 }
 
-// addNote indexes a logged prompt, response or feedback score from the journal record seq. It stores a score in
+// addLoggedTextOrScore indexes a logged prompt, response or feedback score from the journal record seq. It stores a score in
 // the database, and keeps a text in memory until the request's receipt arrives.
-func (b *batch) addNote(seq uint64, n Note) error {
-	texts, hasPrompt := b.store.pendingTexts[n.Request]
+func (b *batch) addLoggedTextOrScore(seq uint64, n Note) error {
+	texts, hasPrompt := b.store.textsAwaitingReceipt[n.Request]
 	switch {
 	case n.Kind == journal.KindPrompt:
-		b.store.pendingTexts[n.Request] = bytes.Clone(n.Data)
+		b.store.textsAwaitingReceipt[n.Request] = bytes.Clone(n.Data)
 	case n.Kind == journal.KindResponse && hasPrompt:
-		b.store.pendingTexts[n.Request] = append(append(texts, ' '), n.Data...)
+		b.store.textsAwaitingReceipt[n.Request] = append(append(texts, ' '), n.Data...)
 	case n.Kind == journal.KindScore:
 		key := append([]byte{scorePrefix}, n.Request...)
 		value := binary.BigEndian.AppendUint64(nil, seq)
@@ -65,9 +65,9 @@ func (b *batch) addNote(seq uint64, n Note) error {
 	return nil
 }
 
-// latestScore returns the data and the journal sequence number of the latest feedback score that a client gave a
+// latestFeedbackScore returns the data and the journal sequence number of the latest feedback score that a client gave a
 // request. data is nil if there is none.
-func (s *store) latestScore(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq uint64, err error) {
+func (s *store) latestFeedbackScore(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq uint64, err error) {
 	key := append([]byte{scorePrefix}, id...)
 	item, err := txn.Get(key)
 	if errors.Is(err, badger.ErrKeyNotFound) {
@@ -85,13 +85,13 @@ func (s *store) latestScore(txn *badger.Txn, id bulkhead.RequestID) (data []byte
 	return nil, 0, fmt.Errorf("%w: score of %s", errDamaged, id)
 }
 
-// staleScores returns up to limit database keys of feedback scores that are damaged or whose journal record precedes
+// staleFeedbackScoreKeys returns up to limit database keys of feedback scores that are damaged or whose journal record precedes
 // oldest. It stops at the first score that is neither.
-func (s *store) staleScores(txn *badger.Txn, oldest uint64, limit int) (keys [][]byte) {
+func (s *store) staleFeedbackScoreKeys(txn *badger.Txn, oldest uint64, limit int) (keys [][]byte) {
 	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{scorePrefix}})
 	defer it.Close()
 	for it.Rewind(); it.Valid() && len(keys) < limit; it.Next() {
-		if _, seq, err := s.latestScore(txn, bulkhead.RequestID(it.Item().Key()[1:])); err == nil && seq >= oldest {
+		if _, seq, err := s.latestFeedbackScore(txn, bulkhead.RequestID(it.Item().Key()[1:])); err == nil && seq >= oldest {
 			break
 		}
 		keys = append(keys, it.Item().KeyCopy(nil))

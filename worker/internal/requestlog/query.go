@@ -100,11 +100,11 @@ type callbackError struct{ error }
 // query is the state of a running Log.Query.
 type query struct {
 	Filter
-	requestID  [requestIDLen]byte // Filter.RequestID in binary form
-	onResult   func(raw []byte) error
-	beforeSeq  uint64 // records from this sequence number on have already been visited
-	numResults int    // number of results so far
-	hasScores  bool   // the database contains at least one feedback score
+	requestID         [requestIDLen]byte // Filter.RequestID in binary form
+	onResult          func(raw []byte) error
+	beforeSeq         uint64 // records from this sequence number on have already been visited
+	numResults        int    // number of results so far
+	hasFeedbackScores bool   // the database contains at least one feedback score
 }
 
 func (l *Log) runQuery(ctx context.Context, q *query) error {
@@ -130,7 +130,7 @@ func (s *store) scan(ctx context.Context, txn *badger.Txn, q *query) error {
 		return fmt.Errorf("%w: state: %w", errDamaged, err)
 	}
 
-	q.hasScores = len(s.staleScores(txn, math.MaxUint64, 1)) > 0
+	q.hasFeedbackScores = len(s.staleFeedbackScoreKeys(txn, math.MaxUint64, 1)) > 0
 	prefix, visit := byte(blockPrefix), s.scanBlock
 	if q.Grep != "" {
 		prefix, visit = wordFilterPrefix, s.scanBlockIfWordsMatch
@@ -210,7 +210,7 @@ func (s *store) visitRecord(txn *badger.Txn, q *query, raw []byte) error {
 	if rec.Seq >= q.beforeSeq {
 		return nil // already visited before a rebuild, or on an earlier page
 	}
-	if q.isPastEnd(&rec) {
+	if q.isOlderThanTimeRange(&rec) {
 		return errStopScan
 	}
 	if !q.matches(&rec) {
@@ -218,8 +218,8 @@ func (s *store) visitRecord(txn *badger.Txn, q *query, raw []byte) error {
 	}
 
 	var score []byte
-	if q.hasScores {
-		if score, _, err = s.latestScore(txn, rec.Request); err != nil {
+	if q.hasFeedbackScores {
+		if score, _, err = s.latestFeedbackScore(txn, rec.Request); err != nil {
 			return err
 		}
 	}
@@ -240,8 +240,8 @@ func (s *store) visitRecord(txn *badger.Txn, q *query, raw []byte) error {
 	return nil
 }
 
-// isPastEnd reports whether r was written so early that no older receipt can match.
-func (q *query) isPastEnd(r *receipt.Receipt) bool {
+// isOlderThanTimeRange reports whether r was written so early that no older receipt can match.
+func (q *query) isOlderThanTimeRange(r *receipt.Receipt) bool {
 	if !q.SettledAfter.IsZero() && r.SettledAt < q.SettledAfter.UnixMilli() {
 		return true
 	}

@@ -41,7 +41,7 @@ type store struct {
 	prunedBeforeSeq uint64
 
 	// Logged prompts and responses whose receipt has not been indexed yet; only the writer uses the map.
-	pendingTexts map[bulkhead.RequestID][]byte
+	textsAwaitingReceipt map[bulkhead.RequestID][]byte
 }
 
 // openStore opens or creates the database. It converts a panic in badger.Open to an error. A panic in
@@ -87,7 +87,7 @@ func openStore(cfg *Config) (s *store, err error) {
 		return nil, fmt.Errorf("open badger: %w", err)
 	}
 	s = &store{
-		db: db, log: cfg.Log, pendingTexts: map[bulkhead.RequestID][]byte{},
+		db: db, log: cfg.Log, textsAwaitingReceipt: map[bulkhead.RequestID][]byte{},
 		bytesSinceCompactionCheck: memtableBytes, // check level 0 soon, because each Close may have added a table
 	}
 	if err := s.load(cfg.DataKey, cfg.Tenant); err != nil {
@@ -112,7 +112,7 @@ func (s *store) load(dataKey []byte, tenant bulkhead.TenantID) error {
 	if err != nil {
 		return fmt.Errorf("read request log state: %w", err)
 	}
-	s.publish(s.state)
+	s.publishState(s.state)
 
 	key, err := hkdf.Key(sha256.New, dataKey, s.state.salt[:], "bulkhead requestlog v1 value\x00"+string(tenant), 32)
 	if err != nil {
@@ -126,10 +126,10 @@ func (s *store) load(dataKey []byte, tenant bulkhead.TenantID) error {
 	return err
 }
 
-func (s *store) appliedSeq() uint64 { return s.publishedState.Load().appliedSeq }
+func (s *store) appliedSeq() uint64 { return s.publishedState.Load().lastIndexedSeq }
 
-// publish makes next the current state, for the writer and for readers.
-func (s *store) publish(next indexState) {
+// publishState makes next the current state, for the writer and for readers.
+func (s *store) publishState(next indexState) {
 	s.state = next
 	s.publishedState.Store(&next)
 }

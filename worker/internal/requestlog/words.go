@@ -85,11 +85,11 @@ func (f bloomFilter) mayContainAll(words string) bool {
 }
 
 // indexWords adds the words of a request's logged texts to the block.
-func (b *block) indexWords(texts []byte) {
+func (b *receiptBlock) indexWords(texts []byte) {
 	if b.words == nil {
 		b.words = map[string]bool{}
 	}
-	b.contentSize += uint32(len(texts))
+	b.loggedTextBytes += uint32(len(texts))
 	for w := range strings.FieldsSeq(NormalizeWords(string(texts))) {
 		b.words[w] = true
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-var grepTestRecords = flag.Int("records", 2000, "number of requests in TestSearchForRareWordReadsFewIndexBlocks")
+var searchTestRequestCount = flag.Int("records", 2000, "number of requests in TestSearchForRareWordReadsFewIndexBlocks")
 
 // TestSearchForRareWordReadsFewIndexBlocks searches for a rare word, and logs the records visited and the CPU time
 // next to those of a full scan. Each request has a unique number and 40 words from a vocabulary of 50,000.
@@ -30,7 +30,7 @@ func TestSearchForRareWordReadsFewIndexBlocks(t *testing.T) {
 	t.Cleanup(func() { j.Close() })
 	must(j.Begin(1, nil))
 	words := rand.NewZipf(rand.New(rand.NewPCG(1, 2)), 1.1, 1, 50_000)
-	for i := range uint64(*grepTestRecords) {
+	for i := range uint64(*searchTestRequestCount) {
 		text, r := fmt.Appendf(nil, "ticket %d", i), testReceipt(2*i)
 		for range 40 {
 			text = fmt.Appendf(text, " w%d", words.Uint64())
@@ -54,8 +54,8 @@ func TestSearchForRareWordReadsFewIndexBlocks(t *testing.T) {
 			found = found || r.Request == wanted
 			return nil, nil
 		}}, nil))
-		t.Logf("grep %q visits %d of %d records in %v of CPU time", phrase, opened, *grepTestRecords, time.Duration(cpuTime(t)-start))
-		if !found || (phrase != "" && opened > 2*maxBlockReceipts+*grepTestRecords/200) {
+		t.Logf("grep %q visits %d of %d records in %v of CPU time", phrase, opened, *searchTestRequestCount, time.Duration(cpuTime(t)-start))
+		if !found || (phrase != "" && opened > 2*maxBlockReceipts+*searchTestRequestCount/200) {
 			t.Errorf("grep %q visited %d records; found the request: %v", phrase, opened, found)
 		}
 	}
@@ -63,7 +63,7 @@ func TestSearchForRareWordReadsFewIndexBlocks(t *testing.T) {
 
 // When the journal has deleted old records, pruning the request log must subtract their prompts and responses from
 // the total size of logged content, and delete their database keys.
-func TestLoggedTextsAndScoresArePrunedWithTheirRequests(t *testing.T) {
+func TestLoggedPromptsAndFeedbackScoresAreDeletedWithTheirRequests(t *testing.T) {
 	j, r := testJournal(t), testReceipt(4)
 	_, err1 := (Note{journal.KindPrompt, r.Request, []byte("falcon")}).AppendTo(j, journal.Written)
 	_, err2 := j.AppendWithDetails([]byte(`{"content":2}`), journal.KindRefuse, journal.Written, func(dst []byte, _ uint64) []byte { return r.AppendJSON(dst) })
@@ -82,8 +82,8 @@ func TestLoggedTextsAndScoresArePrunedWithTheirRequests(t *testing.T) {
 			}
 			return nil
 		}))
-		if err != nil || keys != want.keys || l.store.state.contentSize != want.texts {
-			t.Errorf("%d keys and %d bytes of texts, want %+v: %v", keys, l.store.state.contentSize, want, err)
+		if err != nil || keys != want.keys || l.store.state.loggedTextBytes != want.texts {
+			t.Errorf("%d keys and %d bytes of texts, want %+v: %v", keys, l.store.state.loggedTextBytes, want, err)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestLoggedTextsAndScoresArePrunedWithTheirRequests(t *testing.T) {
 func FuzzNormalizeWords(f *testing.F) {
 	f.Add(`a\\nB \u0441 账户 \u12 \`)
 	f.Fuzz(func(t *testing.T, text string) {
-		var b block
+		var b receiptBlock
 		b.indexWords([]byte(text))
 		if w := NormalizeWords(text); strings.Contains(w, "  ") || (w != " " && !newBloomFilter(b.words).mayContainAll(w)) {
 			t.Errorf("%q has the words %q", text, w)

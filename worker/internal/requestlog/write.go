@@ -16,7 +16,7 @@ type batch struct {
 	store        *store
 	txn          *badger.Txn
 	state        indexState
-	block        block
+	block        receiptBlock
 	txnFreeBytes int64 // bytes that may still be added to txn
 }
 
@@ -36,8 +36,8 @@ func (b *batch) addReceipt(seq uint64, raw, details []byte) error {
 	if bytes.Contains(details, []byte(`"content":`)) {
 		request := bulkhead.RequestID("req_" + hex.EncodeToString(id[:]))
 		// Missing if the database was closed between indexing the request's prompt and its receipt.
-		texts, hasTexts := b.store.pendingTexts[request]
-		delete(b.store.pendingTexts, request)
+		texts, hasTexts := b.store.textsAwaitingReceipt[request]
+		delete(b.store.textsAwaitingReceipt, request)
 		b.block.indexWords(texts)
 		b.block.wordsIncomplete = b.block.wordsIncomplete || !hasTexts
 	}
@@ -75,7 +75,7 @@ func (b *batch) flushBlock() error {
 	b.state.newestReceiptNumber += uint64(b.block.numReceipts)
 	b.block.newestReceiptNumber = b.state.newestReceiptNumber
 	key, value := b.block.encrypt(b.store.aead)
-	b.state.contentSize += uint64(b.block.contentSize)
+	b.state.loggedTextBytes += uint64(b.block.loggedTextBytes)
 	index, words := append([]byte{wordFilterPrefix}, key[1:]...), newBloomFilter(b.block.words)
 	if b.block.wordsIncomplete {
 		words = bloomFilter{0xff} // a Bloom filter with all bits set matches every word
@@ -83,7 +83,7 @@ func (b *batch) flushBlock() error {
 	if err := b.set(index, b.store.aead.Seal(nil, nonce(index, b.block.lastSeq), words, index)); err != nil {
 		return err
 	}
-	b.block = block{plaintext: b.block.plaintext[:0]}
+	b.block = receiptBlock{plaintext: b.block.plaintext[:0]}
 	return b.set(key, value)
 }
 
@@ -98,14 +98,14 @@ func (b *batch) commit(applied uint64) error {
 	if err := b.flushBlock(); err != nil {
 		return err
 	}
-	b.state.appliedSeq = applied
+	b.state.lastIndexedSeq = applied
 	if err := b.txn.SetEntry(badger.NewEntry([]byte{stateKey}, b.state.encode())); err != nil {
 		return err
 	}
 	if err := b.txn.Commit(); err != nil {
 		return err
 	}
-	b.store.publish(b.state)
+	b.store.publishState(b.state)
 	return nil
 }
 
@@ -144,7 +144,7 @@ func (s *store) pruneOneBatch(oldest uint64) (more bool, err error) {
 	txn := s.db.NewTransaction(true)
 	defer txn.Discard()
 	next := s.state
-	keys := s.staleScores(txn, oldest, maxKeys)
+	keys := s.staleFeedbackScoreKeys(txn, oldest, maxKeys)
 	it := txn.NewIterator(badger.IteratorOptions{Reverse: true, PrefetchValues: false, Prefix: []byte{blockPrefix}})
 	defer it.Close()
 	end := append([]byte{blockPrefix}, bytes.Repeat([]byte{0xff}, blockKeyLen)...) // sorts after every block key
@@ -157,7 +157,7 @@ func (s *store) pruneOneBatch(oldest uint64) (more bool, err error) {
 			break
 		}
 		keys = append(keys, it.Item().KeyCopy(nil), append([]byte{wordFilterPrefix}, it.Item().Key()[1:]...))
-		next.contentSize -= uint64(k.contentSize)
+		next.loggedTextBytes -= uint64(k.loggedTextBytes)
 		next.lastPrunedReceiptNumber = k.newestReceiptNumber
 	}
 	it.Close()
@@ -176,6 +176,6 @@ func (s *store) pruneOneBatch(oldest uint64) (more bool, err error) {
 	if err := txn.Commit(); err != nil {
 		return false, err
 	}
-	s.publish(next)
+	s.publishState(next)
 	return len(keys) >= maxKeys, nil
 }

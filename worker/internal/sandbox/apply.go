@@ -72,7 +72,7 @@ func Apply(cfg control.Sandbox, profile Profile) ([]control.Layer, error) {
 		setProcessName(workerProcessName)
 	}
 	if cfg.Namespaces {
-		err := enterRoot(cfg.DataDir, mountName(profile))
+		err := pivotIntoEmptyRoot(cfg.DataDir, mountName(profile))
 		if err != nil {
 			return layers, fmt.Errorf("enter the empty root: %w", err)
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func TestWritableDirectoryDependsOnNamespacesAndProcessKind(t *testing.T) {
+func TestSandboxDataPathDiffersForWorkersAndPluginsWithAndWithoutNamespaces(t *testing.T) {
 	for _, c := range []struct {
 		cfg     control.Sandbox
 		profile Profile
@@ -51,7 +51,7 @@ func TestMissingRequiredIsolationMechanismIsAnError(t *testing.T) {
 
 // The test enables one isolation mechanism, such as seccomp or Landlock, at a time in an unprivileged process, so
 // that one mechanism cannot hide a defect in another.
-func TestEachLayerBlocksEscapesOnItsOwn(t *testing.T) {
+func TestEachIsolationMechanismAloneBlocksSandboxEscapes(t *testing.T) {
 	program := buildEscapeProgram(t)
 	tcp, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -180,7 +180,7 @@ func runEscapeAttempt(t *testing.T, program string, box control.Sandbox, attempt
 }
 
 // A model server is not started if any of its required isolation mechanisms is inactive.
-func TestModelServerNeedsEachSandboxLayer(t *testing.T) {
+func TestModelServerDoesNotStartWithoutEveryRequiredIsolationMechanism(t *testing.T) {
 	for _, missing := range []string{"userns", "pid", "capabilities", "no_new_privs", "seccomp", "rlimits"} {
 		layers := []control.Layer{layerOff(missing, "not supported")}
 		for _, name := range requiredServerLayers {

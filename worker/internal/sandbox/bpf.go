@@ -24,20 +24,20 @@ type argCondition struct {
 // conditionalCall is a system call that is allowed only if all conditions of at least one alternative are
 // true.
 type conditionalCall struct {
-	call         uint32
-	alternatives [][]argCondition
+	syscallNumber uint32
+	alternatives  [][]argCondition
 }
 
 // filterRules describes a seccomp filter. A system call that is in none of the lists fails with EPERM, or with ENOSYS
-// if its number is above highestKnownCall.
+// if its number is above highestKnownSyscall.
 type filterRules struct {
-	arch             uint32            // AUDIT_ARCH value; a call from another architecture kills the process
-	killX32          bool              // kill the process on x32 calls, which have the same AUDIT_ARCH value as amd64
-	highestKnownCall uint32            // highest system call number that existed when the lists were written
-	allow            []uint32          // always allowed
-	conditional      []conditionalCall // allowed for some arguments
-	unimplemented    []uint32          // fail with ENOSYS, so that callers fall back to an older call
-	kill             []uint32          // kill the process
+	arch                uint32            // AUDIT_ARCH value; a call from another architecture kills the process
+	killX32             bool              // kill the process on x32 calls, which have the same AUDIT_ARCH value as amd64
+	highestKnownSyscall uint32            // highest system call number that existed when the lists were written
+	allow               []uint32          // always allowed
+	conditional         []conditionalCall // allowed for some arguments
+	unimplemented       []uint32          // fail with ENOSYS, so that callers fall back to an older call
+	kill                []uint32          // kill the process
 }
 
 // Return values and limits of a seccomp BPF program.
@@ -75,7 +75,7 @@ func assembleFilter(r filterRules) ([]unix.SockFilter, error) {
 			p = append(p, bpfJumpEqual(call, 0, 1), bpfReturn(list.action))
 		}
 	}
-	p = append(p, bpfJumpAtLeast(r.highestKnownCall+1, 0, 1), bpfReturn(retENOSYS), bpfReturn(retEPERM))
+	p = append(p, bpfJumpAtLeast(r.highestKnownSyscall+1, 0, 1), bpfReturn(retENOSYS), bpfReturn(retEPERM))
 	if len(p) > maxInstructions {
 		return nil, fmt.Errorf("filter has %d instructions, but the kernel accepts at most %d", len(p), maxInstructions)
 	}
@@ -90,9 +90,9 @@ func (c conditionalCall) compile() ([]unix.SockFilter, error) {
 	}
 	body = append(body, bpfReturn(retEPERM))
 	if len(body) > 255 {
-		return nil, fmt.Errorf("conditions of call %d need %d instructions, but a jump can skip at most 255", c.call, len(body))
+		return nil, fmt.Errorf("conditions of call %d need %d instructions, but a jump can skip at most 255", c.syscallNumber, len(body))
 	}
-	return append([]unix.SockFilter{bpfJumpEqual(c.call, 0, uint8(len(body)))}, body...), nil
+	return append([]unix.SockFilter{bpfJumpEqual(c.syscallNumber, 0, uint8(len(body)))}, body...), nil
 }
 
 // compileAlternative returns instructions that allow the call if all conditions are true, and otherwise

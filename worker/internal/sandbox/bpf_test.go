@@ -64,7 +64,7 @@ func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
 		return retKill
 	}
 	for _, g := range r.conditional {
-		if g.call != call {
+		if g.syscallNumber != call {
 			continue
 		}
 		for _, alternative := range g.alternatives {
@@ -79,7 +79,7 @@ func expectedAction(r filterRules, arch, call uint32, args [6]uint64) uint32 {
 		return retAllow
 	case slices.Contains(r.kill, call):
 		return retKill
-	case slices.Contains(r.unimplemented, call), call > r.highestKnownCall:
+	case slices.Contains(r.unimplemented, call), call > r.highestKnownSyscall:
 		return retENOSYS
 	}
 	return retEPERM
@@ -97,7 +97,7 @@ func TestCompiledFilterMatchesRules(t *testing.T) {
 		// The arguments include values that the conditions test for, and system call numbers, which expose a
 		// filter that confuses an argument with the number.
 		interesting := []uint64{0, 1, 2, 3, unix.AF_INET, unix.AF_INET6, unix.AT_EMPTY_PATH, unix.MSG_FASTOPEN, threadFlags,
-			threadFlags | unix.CLONE_SETTLS, threadFlags | unix.CLONE_NEWUSER, 1 << 32, 1<<32 | 1, unix.PROT_EXEC, allBits}
+			threadFlags | unix.CLONE_SETTLS, threadFlags | unix.CLONE_NEWUSER, 1 << 32, 1<<32 | 1, unix.PROT_EXEC, fullArgumentMask}
 		for call := range uint32(600) {
 			for range rounds {
 				var args [6]uint64
@@ -146,7 +146,7 @@ func TestWorkerAndPluginSeccompFiltersAllowAndDenyExpectedSyscalls(t *testing.T)
 		{"execute below a directory", unix.SYS_EXECVEAT, args{4, 1, 1, 1, 0}, retKill, retEPERM},
 		{"signal to itself", unix.SYS_TGKILL, args{1, 5, uint64(unix.SIGURG)}, retAllow, retAllow},
 		{"signal to another", unix.SYS_TGKILL, args{2, 5, uint64(unix.SIGURG)}, retEPERM, retEPERM},
-		{"signal to all", unix.SYS_KILL, args{allBits, 9}, retEPERM, retEPERM},
+		{"signal to all", unix.SYS_KILL, args{fullArgumentMask, 9}, retEPERM, retEPERM},
 		{"unknown call", 4000, args{}, retENOSYS, retENOSYS},
 		{"clone3", unix.SYS_CLONE3, args{}, retENOSYS, retENOSYS},
 	}
@@ -204,14 +204,14 @@ func TestNoSyscallHasTwoFilterRules(t *testing.T) {
 		seen := make(map[uint32]bool)
 		all := slices.Concat(r.allow, r.unimplemented, r.kill)
 		for _, g := range r.conditional {
-			all = append(all, g.call)
+			all = append(all, g.syscallNumber)
 		}
 		for _, call := range all {
 			if seen[call] {
 				t.Errorf("profile %d: call %d has two rules", profile, call)
 			}
 			seen[call] = true
-			if call > r.highestKnownCall {
+			if call > r.highestKnownSyscall {
 				t.Errorf("profile %d: call %d is above the highest known", profile, call)
 			}
 		}
@@ -219,7 +219,7 @@ func TestNoSyscallHasTwoFilterRules(t *testing.T) {
 }
 
 func TestSeccompFilterWithTooManyConditionsFailsToCompile(t *testing.T) {
-	long := conditionalCall{call: 1}
+	long := conditionalCall{syscallNumber: 1}
 	for range 100 {
 		long.alternatives = append(long.alternatives, []argCondition{argIsNull(0)})
 	}

@@ -8,13 +8,13 @@ import (
 	ll "github.com/landlock-lsm/go-landlock/landlock/syscall"
 )
 
-// workerRights are a worker's access rights in its data directory. It cannot create symbolic links, devices
+// workerLandlockRights are a worker's access rights in its data directory. It cannot create symbolic links, devices
 // or sockets, or execute files.
-const workerRights = ll.AccessFSReadFile | ll.AccessFSReadDir | ll.AccessFSWriteFile | ll.AccessFSTruncate |
+const workerLandlockRights = ll.AccessFSReadFile | ll.AccessFSReadDir | ll.AccessFSWriteFile | ll.AccessFSTruncate |
 	ll.AccessFSMakeReg | ll.AccessFSMakeDir | ll.AccessFSRemoveFile | ll.AccessFSRemoveDir | ll.AccessFSRefer
 
-// pluginRights are a plugin's access rights in its socket directory.
-const pluginRights = ll.AccessFSReadFile | ll.AccessFSReadDir | ll.AccessFSWriteFile |
+// pluginLandlockRights are a plugin's access rights in its socket directory.
+const pluginLandlockRights = ll.AccessFSReadFile | ll.AccessFSReadDir | ll.AccessFSWriteFile |
 	ll.AccessFSMakeReg | ll.AccessFSMakeSock | ll.AccessFSRemoveFile
 
 // Masks of all access rights and scopes that Landlock currently defines. Older kernels support a subset.
@@ -32,9 +32,9 @@ func applyLandlock(dir string, profile Profile) control.Layer {
 	if err != nil || abi < 1 {
 		return layerOff("landlock", "not supported by the kernel, or disabled")
 	}
-	rights := landlock.AccessFSSet(workerRights)
+	rights := landlock.AccessFSSet(workerLandlockRights)
 	if profile == Plugin {
-		rights = pluginRights
+		rights = pluginLandlockRights
 	}
 	if abi < 2 {
 		// The library disables Landlock entirely if a rule needs this right and the kernel lacks it.

@@ -6,10 +6,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// enterRoot makes the empty directory ./root the read-only root of the mount namespace, and mounts dir at
+// pivotIntoEmptyRoot makes the empty directory ./root the read-only root of the mount namespace, and mounts dir at
 // /name as the only writable directory. It uses relative paths, because the process may lack permission to
 // reach its working directory from the old root.
-func enterRoot(dir, name string) error {
+func pivotIntoEmptyRoot(dir, name string) error {
 	if dir == "" {
 		dir = name
 	}

@@ -14,7 +14,7 @@ func seccompRules(profile Profile, pid int) filterRules {
 		return serverRules()
 	}
 	r := filterRules{
-		arch: auditArch, killX32: hasX32, highestKnownCall: highestSyscallNumber,
+		arch: auditArch, killX32: hasX32, highestKnownSyscall: highestSyscallNumber,
 		allow:         slices.Concat(commonAllowedSyscalls, archAllowedSyscalls),
 		conditional:   conditionalCalls(pid),
 		unimplemented: []uint32{unix.SYS_CLONE3}, // passes its flags in memory, which a filter cannot inspect

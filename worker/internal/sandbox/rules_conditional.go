@@ -4,7 +4,7 @@ package sandbox
 
 import "golang.org/x/sys/unix"
 
-const allBits = 1<<64 - 1
+const fullArgumentMask = 1<<64 - 1
 
 // A clone call may only create a thread: it must set all threadFlags and none of forbiddenCloneFlags. Other
 // flags are ignored, because Go adds some, such as CLONE_SETTLS on amd64.
@@ -26,7 +26,7 @@ func argMasked(arg int, mask, want uint32) argCondition {
 }
 
 // argIsNull returns a condition that the argument is a null pointer.
-func argIsNull(arg int) argCondition { return argCondition{arg, allBits, 0} }
+func argIsNull(arg int) argCondition { return argCondition{arg, fullArgumentMask, 0} }
 
 // conditionalCalls returns the calls that workers and plugins may make only with certain arguments. pid is
 // the ID of the process, which may send signals only to itself.
@@ -41,9 +41,9 @@ func conditionalCalls(pid int) []conditionalCall {
 		{unix.SYS_KILL, [][]argCondition{{self}}},
 		{unix.SYS_PRLIMIT64, [][]argCondition{{argEquals(0, 0)}}},
 		{unix.SYS_RENAMEAT2, [][]argCondition{{argMasked(4, unix.RENAME_WHITEOUT, 0)}}},
-		{unix.SYS_PRCTL, anyOf(0, unix.PR_SET_NAME, unix.PR_GET_NAME, prSetVMA, unix.PR_GET_DUMPABLE,
+		{unix.SYS_PRCTL, argIsAnyOf(0, unix.PR_SET_NAME, unix.PR_GET_NAME, prSetVMA, unix.PR_GET_DUMPABLE,
 			unix.PR_GET_NO_NEW_PRIVS, unix.PR_GET_SECCOMP, unix.PR_CAPBSET_READ)},
-		{unix.SYS_FCNTL, anyOf(1, unix.F_DUPFD, unix.F_DUPFD_CLOEXEC, unix.F_GETFD, unix.F_SETFD, unix.F_GETFL, unix.F_SETFL,
+		{unix.SYS_FCNTL, argIsAnyOf(1, unix.F_DUPFD, unix.F_DUPFD_CLOEXEC, unix.F_GETFD, unix.F_SETFD, unix.F_GETFL, unix.F_SETFL,
 			unix.F_GETLK, unix.F_SETLK, unix.F_SETLKW, unix.F_OFD_GETLK, unix.F_OFD_SETLK, unix.F_OFD_SETLKW, unix.F_GET_SEALS)},
 		// A socket must not reach a new peer, so destination addresses and TCP Fast Open are forbidden.
 		{unix.SYS_SENDTO, [][]argCondition{{argIsNull(4), argMasked(3, unix.MSG_FASTOPEN, 0)}}},
@@ -55,8 +55,8 @@ func conditionalCalls(pid int) []conditionalCall {
 	}
 }
 
-// anyOf returns alternatives that allow the argument to have any of the given values.
-func anyOf(arg int, values ...uint32) [][]argCondition {
+// argIsAnyOf returns alternatives that allow the argument to have any of the given values.
+func argIsAnyOf(arg int, values ...uint32) [][]argCondition {
 	var all [][]argCondition
 	for _, v := range values {
 		all = append(all, []argCondition{argEquals(arg, v)})

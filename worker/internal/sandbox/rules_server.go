@@ -16,19 +16,19 @@ import (
 // can work without them.
 func serverRules() filterRules {
 	r := filterRules{
-		arch: auditArch, killX32: hasX32, highestKnownCall: highestSyscallNumber,
+		arch: auditArch, killX32: hasX32, highestKnownSyscall: highestSyscallNumber,
 		unimplemented: []uint32{unix.SYS_CLONE3}, // C libraries fall back to clone, whose flags the filter can inspect
 		conditional: []conditionalCall{
 			{unix.SYS_CLONE, [][]argCondition{{argMasked(0, namespaceFlags, 0)}}},
 			// Allow Unix and IP sockets, which stay within the sandbox, and netlink for listing interfaces.
 			// Other families, such as vsock, bypass the network namespace.
-			{unix.SYS_SOCKET, append(anyOf(0, unix.AF_UNIX, unix.AF_INET, unix.AF_INET6),
+			{unix.SYS_SOCKET, append(argIsAnyOf(0, unix.AF_UNIX, unix.AF_INET, unix.AF_INET6),
 				[]argCondition{argEquals(0, unix.AF_NETLINK), argEquals(2, unix.NETLINK_ROUTE)})},
 		},
 	}
 	denied := slices.Concat(forbiddenCalls, serverDeniedCalls, archSyscallsDeniedToServers,
 		[]uint32{unix.SYS_CLONE, unix.SYS_CLONE3, unix.SYS_SOCKET})
-	for call := range r.highestKnownCall + 1 {
+	for call := range r.highestKnownSyscall + 1 {
 		if call == unix.SYS_EXECVE || !slices.Contains(denied, call) {
 			r.allow = append(r.allow, call)
 		}

@@ -16,10 +16,10 @@ import (
 // selfTest checks that the Go runtime and the data directory work inside the sandbox, and that forbidden
 // operations fail. Without it, a layer that is accidentally ineffective would go unnoticed.
 func selfTest(dir string, profile Profile, layers []control.Layer) error {
-	if err := checkRuntime(); err != nil {
+	if err := checkGoRuntimeWorks(); err != nil {
 		return err
 	}
-	if err := checkFiles(dir, profile); err != nil {
+	if err := checkFileOperationsWork(dir, profile); err != nil {
 		return fmt.Errorf("use %s: %w", dir, err)
 	}
 	for _, op := range forbiddenOperations() {
@@ -31,8 +31,8 @@ func selfTest(dir string, profile Profile, layers []control.Layer) error {
 	return nil
 }
 
-// checkRuntime checks that the runtime can create threads, collect garbage and fire timers.
-func checkRuntime() error {
+// checkGoRuntimeWorks checks that the runtime can create threads, collect garbage and fire timers.
+func checkGoRuntimeWorks() error {
 	const threads = 4
 	var started, done sync.WaitGroup
 	started.Add(threads)
@@ -55,8 +55,8 @@ func checkRuntime() error {
 	}
 }
 
-// checkFiles checks that the process can create, map, rename and remove a file in dir.
-func checkFiles(dir string, profile Profile) error {
+// checkFileOperationsWork checks that the process can create, map, rename and remove a file in dir.
+func checkFileOperationsWork(dir string, profile Profile) error {
 	before, after := dir+"/.selftest", dir+"/.selftest.renamed"
 	f, err := os.OpenFile(before, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

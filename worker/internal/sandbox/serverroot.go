@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// systemPaths lists the host paths that dynamically linked programs need. Missing paths are skipped.
-var systemPaths = []string{
+// sharedLibraryHostPaths lists the host paths that dynamically linked programs need. Missing paths are skipped.
+var sharedLibraryHostPaths = []string{
 	"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/etc/ld.so.cache", "/etc/alternatives", "/etc/localtime",
 }
 
@@ -85,7 +85,7 @@ func mountProc() error {
 
 // cloneHostMounts clones the mounts that the new root needs. It must run while the host's paths are still visible.
 func cloneHostMounts(start control.ServerStart) (trees []mountTree, err error) {
-	for _, path := range systemPaths {
+	for _, path := range sharedLibraryHostPaths {
 		switch fd, err := openTree(path); {
 		case err == nil:
 			trees = append(trees, mountTree{fd, path, false})

@@ -53,15 +53,15 @@ func isPublicHTTPURL(text string) bool {
 	if err != nil {
 		return false
 	}
-	return (u.Scheme == "http" || u.Scheme == "https") && u.User == nil && isPublicName(strings.ToLower(u.Hostname()))
+	return (u.Scheme == "http" || u.Scheme == "https") && u.User == nil && isPublicHostName(strings.ToLower(u.Hostname()))
 }
 
 // privateDomains lists top-level domains that only private networks resolve.
 var privateDomains = []string{"local", "localhost", "localdomain", "internal", "intranet", "private", "corp", "home", "lan"}
 
-// isPublicName reports whether the lowercase host can be a name in the public DNS. It is false for
+// isPublicHostName reports whether the lowercase host can be a name in the public DNS. It is false for
 // an IP address in any notation that resolvers accept.
-func isPublicName(host string) bool {
+func isPublicHostName(host string) bool {
 	labels := strings.Split(strings.TrimSuffix(host, "."), ".")
 	if len(labels) < 2 || strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
 		return false

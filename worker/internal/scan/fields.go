@@ -18,7 +18,7 @@ func (s *scanner) readTopLevelField(key []byte, plain bool) *bulkhead.Error {
 	if kind == fieldUnknown || !plain {
 		// A known key must be spelled exactly. Even escapes are rejected, because not all of the
 		// JSON editors in the adapters decode them.
-		kind = classifyFoldedField(key)
+		kind = classifyFieldIgnoringCase(key)
 		if kind != fieldUnknown && kind != fieldUpstreamOverride {
 			return errAmbiguousKey(key)
 		}
@@ -47,11 +47,11 @@ func (s *scanner) readFieldValue(kind fieldKind, key []byte) *bulkhead.Error {
 	case fieldStreamOptions:
 		return s.readStreamOptions()
 	case fieldMaxOutput:
-		return s.readMaxOutput(key)
+		return s.readMaxOutputTokens(key)
 	case fieldMinOutput:
-		return s.readMinOutput(key)
+		return s.readMinOutputTokens(key)
 	case fieldThinking:
-		return s.readValueIn(inThinking)
+		return s.readValueInRegion(inThinking)
 	case fieldPrediction:
 		s.summary.HasPrediction = !s.at('n')
 	case fieldN:
@@ -76,26 +76,26 @@ func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
 	case fieldPrompt:
 		return s.readPrompt()
 	case fieldPromptContent:
-		return s.readValueIn(inPrompt)
+		return s.readValueInRegion(inPrompt)
 	case fieldMedia:
 		return s.readMedia(key)
 	case fieldTools:
 		if !s.at('n') {
-			s.summary.PromptBytes = toolOverheadBytes
+			s.summary.PromptBytes = toolDefinitionPromptOverheadBytes
 		}
-		return s.readValueIn(inTools)
-	case fieldStoredObject:
+		return s.readValueInRegion(inTools)
+	case fieldProviderObjectReference:
 		// Package call checks that a previous_response_id of the Responses API belongs to the client, so it need not
 		// be reported here.
 		isVerified := string(key) == PreviousResponseID && s.endpoint.CoveredBy([]string{string(bulkhead.Responses)})
 		if !s.atEmptyValue() && !isVerified {
-			s.noteStoredObject(key)
+			s.recordProviderObjectReference(key)
 		}
 	case fieldOptions:
 		if s.at('"') { // a string here is the ID of an object stored at the provider
-			s.noteStoredObject(key)
+			s.recordProviderObjectReference(key)
 		}
-		return s.readValueIn(inOptions)
+		return s.readValueInRegion(inOptions)
 	case fieldHostedTools:
 		if !s.at('n') {
 			s.summary.HasHostedTools = true
@@ -104,9 +104,9 @@ func (s *scanner) readContentField(kind fieldKind, key []byte) *bulkhead.Error {
 	return s.readValue()
 }
 
-// readValueIn reads a JSON value with the scanner's region set to r. The region, such as the prompt or the tool
+// readValueInRegion reads a JSON value with the scanner's region set to r. The region, such as the prompt or the tool
 // definitions, determines which nested members are inspected.
-func (s *scanner) readValueIn(r requestRegion) *bulkhead.Error {
+func (s *scanner) readValueInRegion(r requestRegion) *bulkhead.Error {
 	outer := s.region
 	s.region = r
 	err := s.readValue()
@@ -168,7 +168,7 @@ func (s *scanner) readStreamOption(key []byte, plain bool) *bulkhead.Error {
 		s.summary.IncludeUsage = on
 		return err
 	}
-	var buf [maxFieldName]byte
+	var buf [maxKnownFieldNameBytes]byte
 	if folded, ok := foldCase(&buf, key); ok && string(folded) == includeUsage {
 		return errAmbiguousKey(key)
 	}
@@ -178,9 +178,9 @@ func (s *scanner) readStreamOption(key []byte, plain bool) *bulkhead.Error {
 // maxOutputFields lists the keys of the kind fieldMaxOutput.
 var maxOutputFields = [...]string{"max_tokens", "max_completion_tokens", "max_output_tokens", "max_new_tokens", "n_predict", "num_predict"}
 
-// readMaxOutput reads a limit on output tokens. Servers differ in which of the alternative field names (see
+// readMaxOutputTokens reads a limit on output tokens. Servers differ in which of the alternative field names (see
 // maxOutputFields) they obey, so only a top-level field that the endpoint's API defines is a reliable limit.
-func (s *scanner) readMaxOutput(key []byte) *bulkhead.Error {
+func (s *scanner) readMaxOutputTokens(key []byte) *bulkhead.Error {
 	param := ""
 	for _, name := range maxOutputFields {
 		if string(key) == name { // converting key to a string would allocate
@@ -206,9 +206,9 @@ func (s *scanner) readMaxOutput(key []byte) *bulkhead.Error {
 	return nil
 }
 
-// readMinOutput reads a number of output tokens that the response must be allowed to reach: a
+// readMinOutputTokens reads a number of output tokens that the response must be allowed to reach: a
 // minimum length or a thinking budget.
-func (s *scanner) readMinOutput(key []byte) *bulkhead.Error {
+func (s *scanner) readMinOutputTokens(key []byte) *bulkhead.Error {
 	if !s.atPositiveNumber() { // 0 and -1 mean "none" and "automatic"
 		return s.readValue()
 	}
@@ -278,7 +278,7 @@ func (s *scanner) readPrompt() *bulkhead.Error {
 	s.region = inPrompt
 	defer func() { s.region = inUninspected }()
 	if s.at('{') { // a stored prompt in the Responses API
-		s.noteStoredObject([]byte("prompt"))
+		s.recordProviderObjectReference([]byte("prompt"))
 	}
 	if !s.at('[') {
 		return s.readValue()
@@ -287,7 +287,7 @@ func (s *scanner) readPrompt() *bulkhead.Error {
 	if err := s.readArray(&c); err != nil {
 		return err
 	}
-	s.summary.Prompts = max(1, c.others+min(1, c.numbers))
+	s.summary.Prompts = max(1, c.nonNumbers+min(1, c.numbers))
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 // Form is like Body for a multipart form. mediaType is the content type with its boundary.
 func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Summary, error) {
-	form := formScanner{summary: Summary{N: 1, BestOf: 1, Prompts: 1}, unit: bulkhead.FindEndpoint(string(ep)).Unit}
+	form := formScanner{summary: Summary{N: 1, BestOf: 1, Prompts: 1}, billingUnit: bulkhead.FindEndpoint(string(ep)).Unit}
 	err := provider.EachFormPart(body, mediaType, func(part provider.FormPart) error {
 		if err := form.readPart(part, body[part.Start:part.End]); err != nil {
 			return err
@@ -23,21 +23,21 @@ func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Summary, error) 
 	if err != nil {
 		return Summary{}, bulkhead.AsError(err)
 	}
-	form.summary.countUnits(form.unit, body)
+	form.summary.estimateBillingUnits(form.billingUnit, body)
 	return form.summary, nil
 }
 
 // formScanner holds the state of one call of Form.
 type formScanner struct {
-	summary  Summary
-	unit     bulkhead.Class // the unit in which the endpoint is charged
-	hasModel bool
+	summary     Summary
+	billingUnit bulkhead.Class // the unit in which the endpoint is charged
+	hasModel    bool
 }
 
 // readPart validates one part of the form and adds it to the summary.
 func (f *formScanner) readPart(part provider.FormPart, value []byte) *bulkhead.Error {
 	key := []byte(part.Name)
-	switch kind := classifyFoldedField(key); {
+	switch kind := classifyFieldIgnoringCase(key); {
 	case kind == fieldUpstreamOverride:
 		return errUpstreamOverride(key)
 	case kind != classifyField(key):
@@ -54,8 +54,8 @@ func (f *formScanner) readPart(part provider.FormPart, value []byte) *bulkhead.E
 		}
 		f.summary.N = max(f.summary.N, n)
 	case part.IsFile:
-		if f.unit == bulkhead.ClassImages { // uploaded audio is charged by duration instead
-			f.summary.MediaTokens += imageTokens
+		if f.billingUnit == bulkhead.ClassImages { // uploaded audio is charged by duration instead
+			f.summary.MediaTokens += estimatedTokensPerImage
 		}
 	case isURLPart(part.Name, value): // the size of the file would be unknown
 		return errNotAllowed(part.Name, "Files must be uploaded in the form. URLs are not allowed.")
@@ -76,9 +76,9 @@ func isURLPart(name string, value []byte) bool {
 // documentsPerSearchUnit is the number of documents that Cohere ranks for one search unit.
 const documentsPerSearchUnit = 100
 
-// countUnits estimates how many billing units, such as images or searches, the request uses, and stores the number in
+// estimateBillingUnits estimates how many billing units, such as images or searches, the request uses, and stores the number in
 // d.Units. unit is the unit in which the endpoint is charged.
-func (d *Summary) countUnits(unit bulkhead.Class, body []byte) {
+func (d *Summary) estimateBillingUnits(unit bulkhead.Class, body []byte) {
 	switch unit {
 	case bulkhead.ClassImages:
 		d.Units = d.N

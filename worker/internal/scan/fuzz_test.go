@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-// lenientRequest is a request as encoding/json reads it: it ignores case and keeps the last duplicate.
-type lenientRequest struct {
+// stdlibDecodedRequest is a request as encoding/json reads it: it ignores case and keeps the last duplicate.
+type stdlibDecodedRequest struct {
 	Model               string
 	Stream              *bool
 	MaxTokens           *int64 `json:"max_tokens"`
@@ -43,7 +43,7 @@ func FuzzBody(f *testing.F) {
 		if err != nil {
 			return
 		}
-		var l lenientRequest
+		var l stdlibDecodedRequest
 		if err := json.Unmarshal(body, &l); err != nil {
 			t.Fatalf("accepted, but encoding/json says %v: %q", err, body)
 		}
@@ -84,7 +84,7 @@ func FuzzBody(f *testing.F) {
 }
 
 // checkLimits compares the numbers in a summary with those that encoding/json has read.
-func checkLimits(t *testing.T, d scan.Summary, l lenientRequest, bodySize int) {
+func checkLimits(t *testing.T, d scan.Summary, l stdlibDecodedRequest, bodySize int) {
 	t.Helper()
 	var maxOutput int64
 	for _, v := range []*int64{l.MaxTokens, l.MaxCompletionTokens} {

@@ -17,12 +17,12 @@ type keySet struct {
 	totalKeys     int      // number of keys in the whole body so far
 	objectsOpened uint32   // number of objects opened so far
 	seed          maphash.Seed
-	index         []indexSlot // open addressing; the length is a power of two, and at most half is used
-	usedSlots     int         // number of occupied slots
+	hashTable     []hashTableEntry // open addressing; the length is a power of two, and at most half is used
+	usedSlots     int              // number of occupied slots
 }
 
-// indexSlot is an entry of keySet.index.
-type indexSlot struct {
+// hashTableEntry is an entry of keySet.hashTable.
+type hashTableEntry struct {
 	objectNumber uint32 // identifies the JSON object that has the key (openObject.number); 0 if unused
 	hash         uint32
 	stackIndex   uint32 // position of the key in keySet.keyStack
@@ -64,19 +64,19 @@ func (k *keySet) add(object openObject, key []byte) bool {
 
 // insert adds the key at the given stack position to the index. It returns false for a duplicate.
 func (k *keySet) insert(object uint32, at int) bool {
-	if k.index == nil {
+	if k.hashTable == nil {
 		// A random seed keeps clients from choosing keys that collide.
 		k.seed = maphash.MakeSeed()
-		k.index = make([]indexSlot, 128)
+		k.hashTable = make([]hashTableEntry, 128)
 	}
-	if 2*(k.usedSlots+1) > len(k.index) {
+	if 2*(k.usedSlots+1) > len(k.hashTable) {
 		k.grow()
 	}
-	e := indexSlot{object, uint32(maphash.Bytes(k.seed, k.keyStack[at])), uint32(at)}
-	for i := k.firstProbeSlot(e); ; i = (i + 1) % len(k.index) {
-		o := k.index[i]
+	e := hashTableEntry{object, uint32(maphash.Bytes(k.seed, k.keyStack[at])), uint32(at)}
+	for i := k.firstHashTableIndex(e); ; i = (i + 1) % len(k.hashTable) {
+		o := k.hashTable[i]
 		if o.objectNumber == 0 {
-			k.index[i] = e
+			k.hashTable[i] = e
 			k.usedSlots++
 			return true
 		}
@@ -86,23 +86,23 @@ func (k *keySet) insert(object uint32, at int) bool {
 	}
 }
 
-// firstProbeSlot returns the position in the hash table at which the search for e starts. It mixes in the number of
+// firstHashTableIndex returns the position in the hash table at which the search for e starts. It mixes in the number of
 // the key's JSON object, so that many objects with the same keys spread over the index.
-func (k *keySet) firstProbeSlot(e indexSlot) int {
-	return int(e.hash^e.objectNumber*0x9e3779b1) & (len(k.index) - 1)
+func (k *keySet) firstHashTableIndex(e hashTableEntry) int {
+	return int(e.hash^e.objectNumber*0x9e3779b1) & (len(k.hashTable) - 1)
 }
 
 func (k *keySet) grow() {
-	old := k.index
-	k.index = make([]indexSlot, 2*len(old))
+	old := k.hashTable
+	k.hashTable = make([]hashTableEntry, 2*len(old))
 	for _, e := range old {
 		if e.objectNumber == 0 {
 			continue
 		}
-		i := k.firstProbeSlot(e)
-		for k.index[i].objectNumber != 0 {
-			i = (i + 1) % len(k.index)
+		i := k.firstHashTableIndex(e)
+		for k.hashTable[i].objectNumber != 0 {
+			i = (i + 1) % len(k.hashTable)
 		}
-		k.index[i] = e
+		k.hashTable[i] = e
 	}
 }

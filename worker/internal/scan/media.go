@@ -14,10 +14,10 @@ import (
 // The token counts of media, from the vendors' documentation of their largest common models. If a provider's model
 // counts differently, package tokens corrects its estimates from the usage that the model reports.
 const (
-	// imageTokens applies to an image of any size, because providers scale images down. Anthropic
+	// estimatedTokensPerImage applies to an image of any size, because providers scale images down. Anthropic
 	// counts width x height / 750, at most about 1,600. OpenAI's gpt-4o counts 85, plus 170 for each
 	// of at most 8 tiles.
-	imageTokens = 1600
+	estimatedTokensPerImage = 1600
 	// tokensPerPDFPage applies to a page of a PDF file. Anthropic counts 1,500 to 3,000 for text and image.
 	tokensPerPDFPage = 3000
 	// Gemini counts 32 tokens per second of audio, and 263 more for video. OpenAI counts 10 for audio.
@@ -27,8 +27,8 @@ const (
 	// speech and 1 Mbit/s for video.
 	audioBytesPerSecond = 8000
 	videoBytesPerSecond = 125_000
-	// remoteFileTokens applies to a document, audio or video that the provider fetches from a URL.
-	remoteFileTokens = 10 * tokensPerPDFPage
+	// estimatedTokensPerRemoteFile applies to a document, audio or video that the provider fetches from a URL.
+	estimatedTokensPerRemoteFile = 10 * tokensPerPDFPage
 )
 
 // isMediaKey reports whether the value of a key inside the prompt is or contains media.
@@ -44,18 +44,18 @@ func isMediaKey(key []byte) bool {
 // readMedia reads the value of a key for which isMediaKey is true.
 func (s *scanner) readMedia(key []byte) *bulkhead.Error {
 	if string(key) == "audio" && s.at('{') { // refers to an earlier audio response by its ID
-		return s.readValueIn(inOptions)
+		return s.readValueInRegion(inOptions)
 	}
-	s.urlTokens = remoteFileTokens
+	s.tokenEstimateIfMediaURL = estimatedTokensPerRemoteFile
 	if k := string(key); strings.Contains(k, "image") || k == "source" {
-		s.urlTokens = imageTokens
+		s.tokenEstimateIfMediaURL = estimatedTokensPerImage
 	}
 
 	promptBytes, mediaTokens := s.summary.PromptBytes, s.summary.MediaTokens
-	outerURLKey := s.urlKey
-	s.urlKey = keyIfAcceptsURL(key)
-	err := s.readValueIn(inMedia)
-	s.urlKey = outerURLKey
+	outerURLKey := s.mediaURLFieldName
+	s.mediaURLFieldName = keyIfAcceptsURL(key)
+	err := s.readValueInRegion(inMedia)
+	s.mediaURLFieldName = outerURLKey
 
 	if s.mediaIsText { // a source of type "text" in Anthropic's API is text, whatever it looks like
 		s.summary.PromptBytes, s.summary.MediaTokens = promptBytes, mediaTokens
@@ -67,8 +67,8 @@ func (s *scanner) readMedia(key []byte) *bulkhead.Error {
 // readMediaString reads a string inside a media value. If it is a file or a URL, its tokens are
 // estimated from the type of media instead of from its length.
 func (s *scanner) readMediaString() *bulkhead.Error {
-	if s.urlKey != nil {
-		if err := s.checkMediaURL(s.urlKey); err != nil {
+	if s.mediaURLFieldName != nil {
+		if err := s.checkMediaURL(s.mediaURLFieldName); err != nil {
 			return err
 		}
 	}
@@ -82,23 +82,23 @@ func (s *scanner) readMediaString() *bulkhead.Error {
 		head = head[at+len(";base64,"):]
 	case bytes.Contains(head[:min(len(head), 10)], []byte("://")):
 		s.summary.HasMediaURLs = true
-		tokens := s.urlTokens
+		tokens := s.tokenEstimateIfMediaURL
 		if bytes.HasSuffix(bytes.ToLower(data), []byte(".pdf")) {
-			tokens = remoteFileTokens
+			tokens = estimatedTokensPerRemoteFile
 		}
 		s.summary.MediaTokens += tokens
 		return nil
 	}
-	if n := fileTokens(head, data); n > 0 {
+	if n := estimateFileTokens(head, data); n > 0 {
 		s.summary.MediaTokens += n
 		s.summary.PromptBytes -= rawjson.UnescapedBytes(data)
 	}
 	return nil
 }
 
-// fileTokens estimates the tokens of a base64-encoded file. It returns 0 if data is text or not a
+// estimateFileTokens estimates the tokens of a base64-encoded file. It returns 0 if data is text or not a
 // file. head is the start of data, without a data URL prefix.
-func fileTokens(head, data []byte) int64 {
+func estimateFileTokens(head, data []byte) int64 {
 	var file [48]byte
 	n, _ := base64.StdEncoding.Decode(file[:], head[:min(len(head), 64)&^3]) // decoding stops at the first invalid byte
 	if n < 12 {
@@ -107,7 +107,7 @@ func fileTokens(head, data []byte) int64 {
 	size := int64(len(data)) / 4 * 3
 	switch kind := http.DetectContentType(file[:n]); {
 	case strings.HasPrefix(kind, "image/"):
-		return imageTokens
+		return estimatedTokensPerImage
 	case kind == "application/pdf":
 		return tokensPerPDFPage * countPDFPages(data)
 	case kind == "audio/wave" && n >= 32 && binary.LittleEndian.Uint32(file[28:]) > 0: // the byte rate in the WAV header

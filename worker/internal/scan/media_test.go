@@ -22,7 +22,7 @@ func base64File(head string, n int) string {
 }
 
 // In every API, media count roughly as vendors charge for them, and text counts by its length.
-func TestMediaTokensDependOnTypeNotLength(t *testing.T) {
+func TestTokenEstimateForMediaDependsOnMediaTypeNotEncodedLength(t *testing.T) {
 	jpeg, png := base64File("\xff\xd8\xff\xe0\x00\x10JFIF\x00", 300_000), base64File("\x89PNG\r\n\x1a\n\x00\x00\x00\rIHDR", 300_000)
 	wav := base64File("RIFF\x00\x00\x00\x00WAVEfmt \x10\x00\x00\x00\x01\x00\x01\x00\x80\x3e\x00\x00\x00\x7d\x00\x00", 30*32_000) // 30 s
 	mp3 := base64File("\xff\xfb\x90\x64\x00\x00", 240_000)

@@ -22,15 +22,15 @@ const (
 	fieldPromptContent // other content that becomes part of the prompt
 	fieldMedia         // media that become part of the prompt
 	fieldTools
-	fieldStoredObject     // refers to an object that the provider stores
-	fieldOptions          // an options object that may refer to data stored at the provider, or limit output tokens
-	fieldHostedTools      // makes the provider run tools
-	fieldOpaque           // a known field whose value is not inspected
-	fieldUpstreamOverride // would select the upstream host or its credential
+	fieldProviderObjectReference // refers to an object that the provider stores
+	fieldOptions                 // an options object that may refer to data stored at the provider, or limit output tokens
+	fieldHostedTools             // makes the provider run tools
+	fieldNotInspected            // a known field whose value is not inspected
+	fieldUpstreamOverride        // would select the upstream host or its credential
 )
 
-// maxFieldName is the length in bytes of the longest name that classifyField knows.
-const maxFieldName = 32
+// maxKnownFieldNameBytes is the length in bytes of the longest name that classifyField knows.
+const maxKnownFieldNameBytes = 32
 
 // classifyField returns the kind of the field with exactly this key.
 func classifyField(key []byte) fieldKind {
@@ -67,7 +67,7 @@ func classifyField(key []byte) fieldKind {
 	case "tools", "functions":
 		return fieldTools
 	case "previous_response_id", "conversation", "cached_content", "preset": // preset is OpenRouter's
-		return fieldStoredObject
+		return fieldProviderObjectReference
 	case "container", "audio", "background_options", "prompt_cache_options", "diagnostics", "extra_body", "options":
 		return fieldOptions
 	case "web_search_options", "search_parameters", "enable_search", "mcp_servers", "plugins":
@@ -77,7 +77,7 @@ func classifyField(key []byte) fieldKind {
 		"encoding_format", "dimensions", "reasoning_effort", "modalities",
 		"logprobs", "top_logprobs", "logit_bias", "presence_penalty", "frequency_penalty", "store", "suffix", "echo",
 		"truncation", "include", "verbosity", "max_tool_calls", "betas":
-		return fieldOpaque
+		return fieldNotInspected
 	case "api_base", "api_key", "api_host", "api_type", "base_url", "custom_host", "custom_llm_provider", "endpoint_url",
 		"proxy_url", "target_url", "upstream_url", "azure_endpoint", "azure_ad_token", "extra_headers",
 		"litellm_params", "litellm_credential_name", "user_config", "model_list", "router_settings_override",
@@ -88,9 +88,9 @@ func classifyField(key []byte) fieldKind {
 	return fieldUnknown
 }
 
-// classifyFoldedField is like classifyField, but ignores case as a lenient parser would.
-func classifyFoldedField(key []byte) fieldKind {
-	var buf [maxFieldName]byte
+// classifyFieldIgnoringCase is like classifyField, but ignores case as a lenient parser would.
+func classifyFieldIgnoringCase(key []byte) fieldKind {
+	var buf [maxKnownFieldNameBytes]byte
 	folded, ok := foldCase(&buf, key)
 	if !ok {
 		return fieldUnknown
@@ -101,8 +101,8 @@ func classifyFoldedField(key []byte) fieldKind {
 // foldCase writes key to buf in lowercase ASCII. It returns false if no parser could mistake key for
 // a known name. Besides A-Z, it folds the letters that some case-insensitive comparisons equate with
 // ASCII: the long s and the Kelvin sign (Go, Unicode simple folding), and the Turkish i's (Java).
-func foldCase(buf *[maxFieldName]byte, key []byte) ([]byte, bool) {
-	if len(key) > 3*maxFieldName {
+func foldCase(buf *[maxKnownFieldNameBytes]byte, key []byte) ([]byte, bool) {
+	if len(key) > 3*maxKnownFieldNameBytes {
 		return nil, false
 	}
 	k := 0
@@ -110,7 +110,7 @@ func foldCase(buf *[maxFieldName]byte, key []byte) ([]byte, bool) {
 		r, size := utf8.DecodeRune(key[i:])
 		i += size
 		switch {
-		case k == maxFieldName:
+		case k == maxKnownFieldNameBytes:
 			return nil, false
 		case r >= 'A' && r <= 'Z':
 			r += 'a' - 'A'

@@ -14,8 +14,8 @@ type promptItem struct {
 // promptItemDepth is the JSON nesting depth of the keys of an element of the prompt's array: body, array, element.
 const promptItemDepth = 3
 
-// noteStoredObject records that a field refers to an object that the provider stores.
-func (s *scanner) noteStoredObject(field []byte) {
+// recordProviderObjectReference records that a field refers to an object that the provider stores.
+func (s *scanner) recordProviderObjectReference(field []byte) {
 	if s.summary.StoredObjectField == "" {
 		s.summary.StoredObjectField = printableKey(field)
 	}
@@ -30,7 +30,7 @@ func (s *scanner) detectStoredObjectReference(key []byte) {
 	isOptionID := string(key) == "id" && s.region == inOptions
 	isContainerID := string(key) == "container" && s.at('"')
 	if isStoredObjectIDKey(key) || isOptionID || isContainerID {
-		s.noteStoredObject(key)
+		s.recordProviderObjectReference(key)
 	}
 
 	if s.region != inPrompt || s.depth != promptItemDepth {
@@ -38,25 +38,25 @@ func (s *scanner) detectStoredObjectReference(key []byte) {
 	}
 	switch string(key) {
 	case "id":
-		s.item.hasID = true
+		s.currentPromptItem.hasID = true
 	case "encrypted_content":
-		s.item.isEncrypted, s.item.hasContent = true, true
+		s.currentPromptItem.isEncrypted, s.currentPromptItem.hasContent = true, true
 	case "type", "role", "status", "summary", "revised_prompt":
 		// The keys of the previous case are metadata, not content. That includes the revised prompt of a generated
 		// image, whose content is the image itself.
 	default:
-		s.item.hasContent = true
+		s.currentPromptItem.hasContent = true
 	}
 }
 
 // finishPromptItem evaluates a complete element of the prompt. An element with an ID and no content stands for an
 // object stored at the provider, whatever its type. So does a reasoning item, unless it has encrypted content.
 func (s *scanner) finishPromptItem() {
-	isStoredReasoning := s.item.isReasoning && !s.item.isEncrypted
-	if s.item.hasID && (!s.item.hasContent || isStoredReasoning) {
-		s.noteStoredObject([]byte("input"))
+	isStoredReasoning := s.currentPromptItem.isReasoning && !s.currentPromptItem.isEncrypted
+	if s.currentPromptItem.hasID && (!s.currentPromptItem.hasContent || isStoredReasoning) {
+		s.recordProviderObjectReference([]byte("input"))
 	}
-	s.item = promptItem{}
+	s.currentPromptItem = promptItem{}
 }
 
 // atEmptyValue reports whether the next value is null, "" or [].

@@ -15,10 +15,10 @@ const (
 	MaxNumber = 1024    // length of a number in bytes
 )
 
-// toolOverheadBytes is added to the PromptBytes of a request with tools. Providers wrap tool definitions in
+// toolDefinitionPromptOverheadBytes is added to the PromptBytes of a request with tools. Providers wrap tool definitions in
 // instructions (346 to 530 tokens at Anthropic, about 150 in Qwen's template), which an estimate from the size of a
 // small body would miss.
-const toolOverheadBytes = 1024
+const toolDefinitionPromptOverheadBytes = 1024
 
 // PreviousResponseID is the field with which a request continues a stored response.
 const PreviousResponseID = "previous_response_id"
@@ -102,7 +102,7 @@ func Body(body []byte, ep bulkhead.Endpoint) (Summary, error) {
 	if err := s.readDocument(); err != nil {
 		return Summary{}, err
 	}
-	s.summary.countUnits(s.endpoint.Unit, body)
+	s.summary.estimateBillingUnits(s.endpoint.Unit, body)
 	s.summary.PromptBytes += rawjson.UnescapedBytes(body)
 	return s.summary, nil
 }
@@ -122,19 +122,19 @@ func firstInvalidUTF8(b []byte) int {
 // scanner is a recursive descent parser for a body that is known to be valid UTF-8. Its read methods
 // start at the first byte of a value and stop after its last byte.
 type scanner struct {
-	body     []byte
-	pos      int // offset of the next byte
-	depth    int
-	region   requestRegion
-	endpoint bulkhead.EndpointSpec
-	summary  Summary
-	keys     keySet
-	item     promptItem // the element of the prompt that is being read
+	body                 []byte
+	pos                  int // offset of the next byte
+	depth                int
+	region               requestRegion
+	endpoint             bulkhead.EndpointSpec
+	summary              Summary
+	duplicateKeyDetector keySet
+	currentPromptItem    promptItem // the element of the prompt that is being read
 
 	// These fields describe the media value that is being read.
-	urlTokens   int64  // estimated tokens of the media value if it is a URL
-	mediaIsText bool   // the media value's "type" member says that it is text
-	urlKey      []byte // JSON key of the media value, if its strings may be URLs
+	tokenEstimateIfMediaURL int64  // estimated tokens of the media value if it is a URL
+	mediaIsText             bool   // the media value's "type" member says that it is text
+	mediaURLFieldName       []byte // JSON key of the media value, if its strings may be URLs
 }
 
 // requestRegion is the part of the request that the scanner is in. It determines which nested members are
@@ -169,7 +169,7 @@ func (s *scanner) readDocument() *bulkhead.Error {
 		return errJSON(s.pos, "it must be one object")
 	}
 	s.summary.Fields = make([]Field, 0, 16)
-	s.keys.keyStack = make([][]byte, 0, 32)
+	s.duplicateKeyDetector.keyStack = make([][]byte, 0, 32)
 	if err := s.readObject(topLevelObject); err != nil {
 		return err
 	}
@@ -185,7 +185,7 @@ func (s *scanner) readObject(kind objectKind) *bulkhead.Error {
 	if err := s.openContainer(); err != nil {
 		return err
 	}
-	object := s.keys.open()
+	object := s.duplicateKeyDetector.open()
 	s.skipSpace()
 	if s.at('}') {
 		s.closeContainer()
@@ -213,7 +213,7 @@ func (s *scanner) readObject(kind objectKind) *bulkhead.Error {
 			s.pos++
 			s.skipSpace()
 		case s.at('}'):
-			s.keys.close(object)
+			s.duplicateKeyDetector.close(object)
 			if s.region == inPrompt && s.depth == promptItemDepth {
 				s.finishPromptItem()
 			}
@@ -243,11 +243,11 @@ func (s *scanner) readKey(object openObject) (key []byte, plain bool, err *bulkh
 		}
 	}
 
-	s.keys.totalKeys++
-	if s.keys.totalKeys > MaxKeys {
+	s.duplicateKeyDetector.totalKeys++
+	if s.duplicateKeyDetector.totalKeys > MaxKeys {
 		return nil, false, errTooManyKeys()
 	}
-	if !s.keys.add(object, raw) {
+	if !s.duplicateKeyDetector.add(object, raw) {
 		return nil, false, errDuplicateKey(at, raw, s.depth)
 	}
 	s.skipSpace()
@@ -266,26 +266,26 @@ func (s *scanner) readMember(key []byte) *bulkhead.Error {
 		return s.readValue()
 	case inThinking:
 		if classifyField(key) == fieldMinOutput || string(key) == "max_tokens" { // OpenRouter's reasoning.max_tokens
-			return s.readMinOutput(key)
+			return s.readMinOutputTokens(key)
 		}
 		return s.readValue()
 	case inOptions:
 		if classifyField(key) == fieldMaxOutput {
-			return s.readMaxOutput(key)
+			return s.readMaxOutputTokens(key)
 		}
 	}
 	s.detectStoredObjectReference(key)
 	if s.region == inMedia {
-		defer func(outer []byte) { s.urlKey = outer }(s.urlKey)
-		s.urlKey = keyIfAcceptsURL(key)
+		defer func(outer []byte) { s.mediaURLFieldName = outer }(s.mediaURLFieldName)
+		s.mediaURLFieldName = keyIfAcceptsURL(key)
 	}
 	switch {
 	case isClientDefinedJSONKey(key):
-		return s.readValueIn(inUninspected)
+		return s.readValueInRegion(inUninspected)
 	case s.region == inPrompt && isMediaKey(key):
 		return s.readMedia(key)
 	case s.region == inMedia && string(key) == "content": // the parts of a document
-		return s.readValueIn(inPrompt)
+		return s.readValueInRegion(inPrompt)
 	case (string(key) == "type" || string(key) == "media_type") && s.at('"'):
 		return s.readType()
 	}
@@ -306,10 +306,10 @@ func (s *scanner) readType() *bulkhead.Error {
 		s.mediaIsText = s.mediaIsText || bytes.HasPrefix(kind, []byte("text"))
 	case inPrompt:
 		if s.depth == promptItemDepth && string(kind) == "reasoning" {
-			s.item.isReasoning = true
+			s.currentPromptItem.isReasoning = true
 		}
 		if string(kind) == "item_reference" {
-			s.noteStoredObject([]byte("input"))
+			s.recordProviderObjectReference([]byte("input"))
 		}
 	case inTools:
 		if s.depth == toolKeyNestingDepth && string(kind) != "function" && string(kind) != "custom" {
@@ -320,7 +320,7 @@ func (s *scanner) readType() *bulkhead.Error {
 }
 
 // elementCounts counts the elements of an array by type.
-type elementCounts struct{ numbers, others int64 }
+type elementCounts struct{ numbers, nonNumbers int64 }
 
 // readArray reads an array and, unless c is nil, counts its elements in c.
 func (s *scanner) readArray(c *elementCounts) *bulkhead.Error {
@@ -338,7 +338,7 @@ func (s *scanner) readArray(c *elementCounts) *bulkhead.Error {
 		if c != nil && isNumber {
 			c.numbers++
 		} else if c != nil {
-			c.others++
+			c.nonNumbers++
 		}
 		if err := s.readValue(); err != nil {
 			return err

@@ -24,7 +24,7 @@ func scanError(t *testing.T, body string, ep bulkhead.Endpoint) *bulkhead.Error 
 	return e
 }
 
-func TestInvalidOrAmbiguousBodiesAreRejected(t *testing.T) {
+func TestInvalidOrAmbiguousJSONRequestBodiesAreRejected(t *testing.T) {
 	deep := func(n int) string { return `{"a":` + strings.Repeat("[", n-1) + strings.Repeat("]", n-1) + `}` }
 	many := func(n int) string {
 		var b strings.Builder
@@ -272,7 +272,7 @@ func equalSummaries(a, b scan.Summary) bool {
 	return sameLimits && sameSizes && sameFlags && a.Model == b.Model && a.StoredObjectField == b.StoredObjectField
 }
 
-func TestFieldOffsetsAndChoiceCountAreReported(t *testing.T) {
+func TestRequestSummaryHasJSONFieldOffsetsAndNumberOfCompletions(t *testing.T) {
 	body := `{"a" : [1, {"b":2}] ,"\u0062":"x","prompt":["p","q"],"n":3,"best_of":2}`
 	d, err := scan.Body([]byte(body), bulkhead.Completions)
 	if err != nil {
@@ -303,7 +303,7 @@ func TestFieldOffsetsAndChoiceCountAreReported(t *testing.T) {
 	}
 }
 
-func TestTypicalBodyNeedsThreeAllocations(t *testing.T) {
+func TestScanningTypicalRequestBodyNeedsThreeAllocations(t *testing.T) {
 	body := chatBody(200)
 	got := testing.AllocsPerRun(100, func() {
 		if _, err := scan.Body(body, bulkhead.ChatCompletions); err != nil {

@@ -74,7 +74,7 @@ func (s *scanner) readLiteral(word string) *bulkhead.Error {
 func (s *scanner) readRawString() (raw []byte, hasEscapes bool, err *bulkhead.Error) {
 	start := s.pos + 1
 	for i := start; ; {
-		i = skipOrdinaryBytes(s.body, i)
+		i = skipUnescapedStringBytes(s.body, i)
 		if i >= len(s.body) {
 			return nil, false, errJSON(i, "a string is not terminated")
 		}
@@ -104,19 +104,19 @@ func (s *scanner) readString() ([]byte, *bulkhead.Error) {
 
 // These masks have the lowest and the highest bit of each byte set.
 const (
-	lowBits  = 0x0101010101010101
-	highBits = 0x8080808080808080
+	lowBitOfEachByte  = 0x0101010101010101
+	highBitOfEachByte = 0x8080808080808080
 )
 
-// skipOrdinaryBytes returns the index of the first quote, backslash or control character at or after
+// skipUnescapedStringBytes returns the index of the first quote, backslash or control character at or after
 // i. It tests eight bytes at a time: subtracting n from a byte sets its high bit if the byte was less
 // than n. A borrow can cause false matches only above a true match, so the lowest match is correct.
-func skipOrdinaryBytes(b []byte, i int) int {
+func skipUnescapedStringBytes(b []byte, i int) int {
 	for ; i+8 <= len(b); i += 8 {
 		x := binary.LittleEndian.Uint64(b[i:])
-		quote := x ^ lowBits*'"'
-		slash := x ^ lowBits*'\\'
-		hit := ((x-lowBits*0x20)&^x | (quote-lowBits)&^quote | (slash-lowBits)&^slash) & highBits
+		quote := x ^ lowBitOfEachByte*'"'
+		slash := x ^ lowBitOfEachByte*'\\'
+		hit := ((x-lowBitOfEachByte*0x20)&^x | (quote-lowBitOfEachByte)&^quote | (slash-lowBitOfEachByte)&^slash) & highBitOfEachByte
 		if hit != 0 {
 			return i + bits.TrailingZeros64(hit)>>3
 		}

@@ -12,18 +12,18 @@ import (
 type Disk struct {
 	journal.FS
 
-	mu          sync.Mutex
-	failed      bool
-	full        bool
-	syncGate    chan struct{} // if not nil, syncs block until it is closed
-	syncStalled chan struct{} // closed when the first sync blocks
+	mu             sync.Mutex
+	failSyncs      bool
+	full           bool
+	syncsUnblocked chan struct{} // if not nil, syncs block until it is closed
+	syncStalled    chan struct{} // closed when the first sync blocks
 }
 
 // NewDisk returns a disk without faults.
 func NewDisk() *Disk { return &Disk{FS: journal.Disk()} }
 
 // FailSyncs makes all later syncs fail.
-func (d *Disk) FailSyncs() { d.update(func() { d.failed = true }) }
+func (d *Disk) FailSyncs() { d.update(func() { d.failSyncs = true }) }
 
 // SetFull sets whether the disk reports that it has no free space.
 func (d *Disk) SetFull(full bool) { d.update(func() { d.full = full }) }
@@ -31,9 +31,9 @@ func (d *Disk) SetFull(full bool) { d.update(func() { d.full = full }) }
 // StallSyncs blocks all syncs until release is called. stalled is closed when the first sync blocks.
 func (d *Disk) StallSyncs() (stalled <-chan struct{}, release func()) {
 	gate, first := make(chan struct{}), make(chan struct{})
-	d.update(func() { d.syncGate, d.syncStalled = gate, first })
+	d.update(func() { d.syncsUnblocked, d.syncStalled = gate, first })
 	return first, sync.OnceFunc(func() {
-		d.update(func() { d.syncGate = nil })
+		d.update(func() { d.syncsUnblocked = nil })
 		close(gate)
 	})
 }
@@ -83,7 +83,7 @@ type faultyFile struct {
 
 func (f *faultyFile) Datasync() error {
 	f.disk.mu.Lock()
-	failed, gate := f.disk.failed, f.disk.syncGate
+	failed, gate := f.disk.failSyncs, f.disk.syncsUnblocked
 	if gate != nil && f.disk.syncStalled != nil {
 		close(f.disk.syncStalled)
 		f.disk.syncStalled = nil

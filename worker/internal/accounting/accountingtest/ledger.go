@@ -58,10 +58,10 @@ func TenantConfig(limits *manifest.Limits) *control.TenantConfig {
 
 // Ledger is a cluster state machine that contains the test tenant. It is not safe for concurrent use.
 type Ledger struct {
-	t     testing.TB
-	state *state.State
-	index uint64
-	now   time.Time
+	t         testing.TB
+	state     *state.State
+	raftIndex uint64
+	now       time.Time
 }
 
 // NewLedger returns a state machine with the tenant, providers and keys of TenantConfig.
@@ -100,8 +100,8 @@ func NewLedger(t testing.TB) *Ledger {
 }
 
 func (l *Ledger) apply(cmd command.Command) (any, error) {
-	l.index++
-	raw, err := state.Encode(cmd, fmt.Sprintf("test-%d", l.index), l.now)
+	l.raftIndex++
+	raw, err := state.Encode(cmd, fmt.Sprintf("test-%d", l.raftIndex), l.now)
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
@@ -109,7 +109,7 @@ func (l *Ledger) apply(cmd command.Command) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decode command: %w", err)
 	}
-	return l.state.Apply(l.index, envelope)
+	return l.state.Apply(l.raftIndex, envelope)
 }
 
 func (l *Ledger) mustApply(cmd command.Command) any {
