@@ -27,7 +27,7 @@ type reportTracker struct {
 	collectedAt            time.Time
 	currentReports         map[bulkhead.TenantID]TenantReport
 	missingReplicatedItems []string
-	// ID of the leader term in which the reports in the field acknowledged were received.
+	// ID of the leader term in which the reports in acknowledgedReports were received.
 	leaderTermID        string
 	acknowledgedReports map[bulkhead.TenantID]TenantReport // the reports that the leader has received
 }

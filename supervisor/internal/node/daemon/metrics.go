@@ -109,8 +109,8 @@ func collectGPUSliceMetrics(out metricSink, loads []gpuslice.Load) {
 	}
 }
 
-// collectCardinalityMetrics exports a series for each tenant that has reached its limit on distinct combinations of
-// usage records.
+// collectCardinalityMetrics exports a series for each tenant whose usage records have more distinct names today
+// than the ledger stores.
 func collectCardinalityMetrics(out metricSink, atLimit []bulkhead.TenantID) {
 	for _, tenant := range atLimit {
 		out.gauge("usage_cardinality_limit_reached", "1 if the tenant's usage has more distinct names today than the ledger stores.",

@@ -53,12 +53,14 @@ func (s *server) describePlugin(id uint64, r pluginRequest, binary *os.File) err
 	defer s.releasePluginImage(r.Digest)
 	// BULKHEAD_DESCRIBE makes sdk.Serve print the plugin's description and exit.
 	start, err := json.Marshal(control.PluginStart{Name: r.Name, Env: []string{"BULKHEAD_DESCRIBE=1"}, Sandbox: control.Sandbox{
-		Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: pluginSocketDirName, MemoryBytes: fallbackMemoryLimitBytes,
+		Namespaces: s.host.hasNamespaces, Landlock: true, Seccomp: true, DataDir: pluginSocketDirName,
+		MemoryBytes: fallbackMemoryLimitBytes,
 	}})
 	if err != nil {
 		return err
 	}
-	output, err := s.runAndCapture(s.host, s.scratchDir, pluginSocketDirName, []string{"bulkhead-worker", control.PluginCommand}, start, image)
+	output, err := s.runAndCapture(s.host, s.scratchDir, pluginSocketDirName,
+		[]string{"bulkhead-worker", control.PluginCommand}, start, image)
 	if err == nil {
 		s.sendReply(id, reply{Output: output})
 	}

@@ -190,7 +190,8 @@ func TestModelServerIsSandboxedEvenIfProcfsCannotBeMounted(t *testing.T) {
 	if out, err := exec.Command("unshare", "--mount", "sh", "-c", cover, "true").CombinedOutput(); err != nil {
 		t.Skipf("needs unshare(1) and the right to mount: %v %s", err, out)
 	}
-	const tests = "-test.run=^(TestModelServerIsConfined|TestModelServerCannotEscapeSandbox)$/^(|proc.*|.*environ)$"
+	const tests = "-test.run=^(TestModelServerRunsWithoutCapabilitiesAndWithSeccompAndResourceLimits|" +
+		"TestModelServerCannotEscapeSandbox)$/^(|proc.*|.*environ)$"
 	cmd := exec.Command("unshare", "--mount", "sh", "-c", cover, program, tests)
 	cmd.Env = append(os.Environ(), envEscapeProgram+"="+sandboxEscapeProgram)
 	if out, err := cmd.CombinedOutput(); err != nil {
