@@ -26,7 +26,7 @@ type attemptOutcome struct {
 	logIndex uint64 // log index of the command, if it was applied or rejected
 	result   any
 	err      error // nil only if the command was applied
-	inFlight bool  // with statusUnknown: the command may still be in transit to a leader
+	inFlight bool  // set only with statusUnknown: the command may still be in transit to a leader
 }
 
 // applyAsLeader appends the command to the log of this node, which must be the leader, and waits until

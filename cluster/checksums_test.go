@@ -24,7 +24,7 @@ func TestStateChecksumsAreReproducedOnReplay(t *testing.T) {
 		})
 	}
 	all.Wait()
-	n.crash(t) // Abort waits for the background computation
+	n.crash(t) // crashing the node waits for the background computation of the checksums
 	sums := n.StateChecksums()
 	if len(sums) != 1 || sums[0].Index != entriesPerChecksum || len(sums[0].Sections) < 10 {
 		t.Fatalf("%+v", sums)

@@ -56,7 +56,8 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, er
 	fromNewerBuild := errors.Is(err, state.ErrUnknown) || (err == nil && env.Command == nil)
 	switch {
 	case fromNewerBuild:
-		return ForwardResult{Rejection: toRejection(featureLevelTooLowError())}, nil // it must not enter the log
+		// a command that some members do not support must not enter the log
+		return ForwardResult{Rejection: toRejection(featureLevelTooLowError())}, nil
 	case err != nil:
 		return ForwardResult{}, bulkhead.NewError(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").WithCause(err)
 	}

@@ -171,7 +171,8 @@ func TestVoteIsNotStoredAfterDiskFailure(t *testing.T) {
 		t.Errorf("a vote that failed: %v", err)
 	}
 	g.beforeWrite = nil
-	if err := votes.SetUint64([]byte("t"), 2); err != nil { // raft would panic
+	// the write must report success, because raft would panic on an error
+	if err := votes.SetUint64([]byte("t"), 2); err != nil {
 		t.Errorf("a term after the stop: %v", err)
 	}
 	if err := votes.Set([]byte("v"), []byte("n2")); !errors.Is(err, errStopped) {

@@ -147,7 +147,7 @@ func TestPurgeRemovesErasedDataUnderLoad(t *testing.T) {
 	}
 }
 
-// A crash at any point of a rotation must preserve the whole log.
+// A crash at any point of moving the Raft log's entries to a new segment file must preserve the whole log.
 func TestLogRotationSurvivesCrashes(t *testing.T) {
 	for name, crash := range map[string]func(t *testing.T, d *disk, entries []*raft.Log){
 		"before the log is emptied": func(*testing.T, *disk, []*raft.Log) {},

@@ -127,8 +127,8 @@ func waitLeader(t *testing.T, nodes []*Node) *Node {
 	}
 }
 
-// proposeUntilSnapshotTaken proposes commands until the node has automatically taken the snapshot that contains its
-// configuration. It returns the last epoch.
+// proposeUntilSnapshotTaken proposes commands until the node has automatically taken the snapshot that
+// contains its configuration. Each command increments a tenant's epoch, and it returns the last value.
 func proposeUntilSnapshotTaken(t *testing.T, n *Node) (last bulkhead.Epoch) {
 	t.Helper()
 	if _, ok := n.State().View().Cluster(); !ok {

@@ -149,7 +149,8 @@ func TestWaitingForLogIndexTimesOut(t *testing.T) {
 	if err := n.Barrier(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.WaitApplied(testContext(t), n.Status().LastIndex); err != nil { // the last entry is the barrier, not a command
+	// the last log entry is a Raft barrier, not a command, and waiting for it must succeed too
+	if err := n.WaitApplied(testContext(t), n.Status().LastIndex); err != nil {
 		t.Error(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)

@@ -107,7 +107,8 @@ func TestFlippedByteIsAttributedToItsRecord(t *testing.T) {
 			modified[i] = bytes.Clone(lines[i])
 			modified[i][at] ^= 1
 			got := firstCorruptSeq(t, "tenant/acme", modified, checkpoints)
-			// No later record can confirm the last record's link, so its predecessor may be blamed.
+			// A change to the last record's hash of its predecessor looks the same as a change to the
+			// predecessor, because no later record confirms either.
 			blamedPredecessor := i == 4 && got == 4
 			if want := uint64(i + 1); got != want && !blamedPredecessor {
 				t.Fatalf("byte %d of record %d: damage at %d\n%s", at, want, got, modified[i])

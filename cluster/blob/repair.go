@@ -35,7 +35,8 @@ func (s *Store) Run(ctx context.Context, changed <-chan struct{}) {
 	var previous map[string]Item
 	var retry <-chan time.Time
 	scan := true
-	deleteOrphans := false // At startup, the state may be out of date.
+	// At startup the cluster state may be out of date, so a blob may only appear to be unreferenced.
+	deleteOrphans := false
 	for ctx.Err() == nil {
 		referenced := s.deleteUnreferenced(previous, deleteOrphans)
 		deleteOrphans = false
@@ -177,7 +178,8 @@ func (s *Store) verifyNextDueBlob(ctx context.Context, referenced map[string]Ite
 			continue
 		}
 		now := time.Now()
-		if err := os.Chtimes(file, now, now); err != nil { // Skip the blob, or Run would scrub it in a loop.
+		// Skip a blob whose verification time cannot be stored, or Run would verify it endlessly.
+		if err := os.Chtimes(file, now, now); err != nil {
 			s.cfg.Log.Error("failed to mark a blob as verified", zap.String("path", name), zap.Error(err))
 			continue
 		}

@@ -52,8 +52,8 @@ type Config struct {
 	// orphaned blobs only while it is. It is required.
 	IsCurrent func() bool
 
-	// OwnerAllowed reports whether blobs of owner may be stored on this node. It is nil if the
-	// store's blobs have no owners.
+	// OwnerAllowed reports whether blobs that belong to owner, such as a tenant, may be stored on this node.
+	// It is nil if the store's blobs have no owners.
 	OwnerAllowed func(owner string) bool
 
 	// Members returns the IDs of the cluster's nodes, with or without this node. It is required.
@@ -172,7 +172,8 @@ func (s *Store) MarkDamaged(path string) {
 	} else {
 		err = os.Remove(file)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // The next scrub detects the damage again.
+	// Logging is enough: the next periodic verification detects the damage again.
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.cfg.Log.Warn("failed to remove a damaged blob", zap.Error(err))
 	}
 

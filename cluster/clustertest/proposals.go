@@ -26,8 +26,8 @@ type proposalLog struct {
 	ackedEpochs         []bulkhead.Epoch // results of the acknowledged commands
 	unknownOutcomeCount int              // number of commands whose outcome stayed unknown
 
-	// recordsAllCommands is true if every command since the tenant was created is recorded here, so that
-	// check can compare their number with the final epoch. A restore clears it.
+	// recordsAllCommands is true if every command since the tenant was created is recorded here, so that check
+	// can compare their number with the final epoch. Restoring a snapshot clears it.
 	recordsAllCommands bool
 }
 
@@ -74,7 +74,8 @@ func beginEpoch() command.Command {
 	return &command.BeginEpoch{Tenant: tenant, Node: "n1", PublicKey: make([]byte, 32)}
 }
 
-// ensureTenant creates the test tenant and a cluster that assigns it to n1, unless they exist.
+// ensureTenant creates the test tenant and initializes the cluster state with the tenant assigned to node n1,
+// unless that has been done.
 func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
 	if _, ok := n.State().View().Cluster(); ok {
 		return nil

@@ -11,7 +11,7 @@ import "github.com/bulkhead-ai/bulkhead"
 type RotateKey struct {
 	Old bulkhead.KeyID `json:"old"`
 	Key Key            `json:"key"`
-	// Unix milliseconds; 0 keeps the old key's expiry, and a later time never extends it
+	// when the old key expires, in Unix milliseconds; 0 keeps its expiry, and a later time never extends it
 	OldExpiresAt int64 `json:"old_expires_at,omitempty"`
 }
 
@@ -26,9 +26,9 @@ type CreateWrappedKey struct {
 	ExpiresAt int64             `json:"expires_at"` // Unix milliseconds, at most 30 days away
 }
 
-// UnwrapKey deletes a wrapped key and returns its sealed bytes. An unknown or expired ID, a wrong
-// hash and a second read all fail with wrap_not_found, so that guessing reveals nothing. Expired
-// entries are deleted by a later CreateWrappedKey or UnwrapKey.
+// UnwrapKey deletes an API key that was stored for one-time retrieval (a wrapped key) and returns its
+// ciphertext. An unknown or expired ID, a wrong hash and a second read all fail with wrap_not_found, so that
+// guessing reveals nothing. Expired entries are deleted by a later CreateWrappedKey or UnwrapKey.
 type UnwrapKey struct {
 	ID   string `json:"id"`
 	Hash []byte `json:"hash"`

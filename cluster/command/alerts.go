@@ -5,8 +5,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// SetAlerts stores alerts. If an alert with the same ID exists, the command only adds to its Sent
-// list and sets its Ack, unless it is already acknowledged.
+// SetAlerts stores alerts. If an alert with the same ID exists, the command only records further deliveries
+// (Sent) and the acknowledgment (Ack), unless it is already acknowledged.
 type SetAlerts struct {
 	Alerts []Alert `json:"alerts"` // at most MaxAlerts
 }
@@ -25,8 +25,9 @@ type Alert struct {
 	ExpiresAt int64             `json:"expires_at"`       // end of the tenant's day, in Unix milliseconds
 	Limits    *manifest.Limits  `json:"limits,omitempty"` // limits that throttle the tenant until ExpiresAt
 	Sinks     []string          `json:"sinks,omitempty"`  // IDs of the alert rules that must deliver the alert
-	Sent      []string          `json:"sent,omitempty"`   // the subset of Sinks that has delivered it
-	Ack       *AlertAck         `json:"ack,omitempty"`
+	// the alert rules in Sinks that have already delivered the alert
+	Sent []string  `json:"sent,omitempty"`
+	Ack  *AlertAck `json:"ack,omitempty"`
 }
 
 // DigestRule is the value of Alert.Rule that marks the daily usage report, which is delivered like an alert.

@@ -11,8 +11,8 @@ type Apply struct {
 	Upsert []manifest.Object `json:"upsert,omitempty"`
 	Delete []manifest.Ref    `json:"delete,omitempty"`
 
-	// IfDigest, if not empty, rejects the command with plan_changed unless state.View.ApplyDigest
-	// returns this value for it.
+	// IfDigest, if not empty, is a digest of the objects as they were when the user previewed the change
+	// (state.View.ApplyDigest). If they have changed since, the command fails with plan_changed.
 	IfDigest string `json:"if_digest,omitempty"`
 }
 
@@ -63,16 +63,18 @@ type SetSuspended struct {
 	Suspended bool              `json:"suspended"`
 }
 
-// SetDataKey stores a tenant's data key unless the tenant already has one. The result is the DataKey
-// in effect. Wrapped is sealed with the cluster key and a key share, which is stored outside Raft.
+// SetDataKey stores the key that encrypts a tenant's data, unless the tenant already has one. The result is
+// the DataKey in effect. Wrapped is that key, encrypted with the cluster key and with a per-tenant secret (the
+// key share) that is stored outside Raft.
 type SetDataKey struct {
 	Tenant  bulkhead.TenantID `json:"tenant"`
 	Wrapped []byte            `json:"wrapped"`
-	ShareID []byte            `json:"share_id"` // SHA-256 of the key share that is needed to open Wrapped
+	// SHA-256 of the per-tenant secret (key share) that is needed to decrypt Wrapped
+	ShareID []byte `json:"share_id"`
 }
 
-// ResetLog abandons the journal and data key of a suspended tenant after they were lost or damaged.
-// The tenant's next worker starts a new journal. Usage that is already in the ledger is kept.
+// ResetLog abandons the journal and data key of a suspended tenant after they were lost or damaged. The
+// tenant's next worker starts a new journal. Usage that is already committed for billing is kept.
 type ResetLog struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 }
@@ -89,8 +91,8 @@ type ResealedSecret struct {
 	New []byte `json:"new"`
 }
 
-// DataKey is a tenant's sealed data key and the ID of the key share that is needed to
-// open it.
+// DataKey is the key that encrypts a tenant's data, itself in encrypted form, and the ID of the per-tenant
+// secret (key share) that is needed to decrypt it.
 type DataKey struct {
 	Wrapped []byte `json:"wrapped"`
 	ShareID []byte `json:"share_id"`
@@ -100,16 +102,17 @@ type DataKey struct {
 // start on a node and all earlier workers are rejected. It fails with not_assigned unless the tenant is
 // assigned to the node. The result is the new epoch.
 type BeginEpoch struct {
-	Tenant    bulkhead.TenantID `json:"tenant"`
-	Node      string            `json:"node"`
-	PublicKey []byte            `json:"public_key"` // Ed25519 key that signs the epoch's receipts
+	Tenant bulkhead.TenantID `json:"tenant"`
+	Node   string            `json:"node"`
+	// Ed25519 key that verifies the usage receipts that the new worker signs
+	PublicKey []byte `json:"public_key"`
 	// Highest epoch found in any journal replica. The new epoch is above it even if the state was restored from an older backup.
 	After bulkhead.Epoch `json:"after,omitempty"`
 }
 
-// CommitReceipts adds one signed batch of usage totals and receipt hashes (see package receipt) to
-// the ledger. The state machine verifies the signature with the public key of the tenant's current
-// epoch and applies each batch exactly once.
+// CommitReceipts adds one signed batch of usage totals and receipt hashes (see package receipt) to the
+// tenant's billed usage (the ledger). The state machine verifies the signature with the public key of the
+// tenant's current epoch and applies each batch exactly once.
 //
 // This command is frequent, so its batch is stored as raw bytes, not as JSON.
 type CommitReceipts struct {

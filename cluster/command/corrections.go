@@ -2,8 +2,9 @@ package command
 
 import "github.com/bulkhead-ai/bulkhead"
 
-// CorrectUsage adjusts a tenant's charge for one model on one day, without changing the receipts.
-// A correction must cite evidence, and the same evidence can be used only once for each day, model and kind.
+// CorrectUsage adjusts a tenant's charge for one model on one day, without changing the signed per-request
+// usage records (receipts). A correction must cite evidence, and the same evidence can be used only once for
+// each day, model and kind.
 type CorrectUsage struct {
 	Tenant   bulkhead.TenantID `json:"tenant" maxLength:"63"`
 	Day      string            `json:"day" format:"date" doc:"day of the usage"`

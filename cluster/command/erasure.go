@@ -20,42 +20,48 @@ type BeginErasure struct {
 	// committed for billing.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 
-	// IfDigest, if not empty, rejects a new erasure with plan_changed unless
-	// state.View.InventoryDigest returns this value for the tenant.
+	// IfDigest, if not empty, is a digest of the tenant's objects and keys as the user previewed them
+	// (state.View.InventoryDigest). If they have changed since, a new erasure fails with plan_changed.
 	IfDigest string `json:"if_digest,omitempty"`
 }
 
 // The steps of an erasure, in order. AdvanceErasure moves from one to the next.
 const (
-	StepDrain       = "drain"     // the worker stops and its last receipts are committed
-	StepExport      = "export"    // the owner downloads the archive, if one was requested
-	StepRetain      = "retain"    // the data is kept until NotBefore, and during a legal hold
-	StepShred       = "shred"     // every node destroys its key share and the tenant's files
-	StepDeleteState = "forget"    // the tenant's objects, key hashes and sealed data key are deleted from the state
-	StepSnapshots   = "snapshots" // every node deletes the Raft log and snapshots from before that deletion
-	StepCertify     = "certify"   // the certificate that attests the erasure is signed
-	StepDone        = "done"
+	StepDrain  = "drain"  // the tenant's worker stops and its last usage is committed for billing
+	StepExport = "export" // the owner downloads the archive, if one was requested
+	StepRetain = "retain" // the data is kept until NotBefore, and during a legal hold
+	// every node destroys the tenant's files and its copy of the secret needed to decrypt them
+	StepShred       = "shred"
+	StepDeleteState = "forget" // the tenant's objects, key hashes and sealed data key are deleted from the state
+	// every node deletes its Raft log and snapshots that still contain the tenant's data
+	StepSnapshots = "snapshots"
+	StepCertify   = "certify" // the certificate that attests the erasure is signed
+	StepDone      = "done"
 )
 
 // Erasure holds the options, progress and certificate of the erasure of one tenant's data.
 type Erasure struct {
-	ID           string            `json:"id"`
-	Tenant       bulkhead.TenantID `json:"tenant"`
-	Reason       string            `json:"reason"`
-	By           string            `json:"by"`
-	Recipient    string            `json:"recipient,omitempty"`
-	NotBefore    int64             `json:"not_before,omitempty"`
-	AcceptLoss   bool              `json:"accept_loss,omitempty"`
-	Step         string            `json:"step"`
-	StartedAt    int64             `json:"started_at"` // Unix milliseconds
-	StepAt       int64             `json:"step_at"`    // start of the current step, in Unix milliseconds
-	KeysRevoked  int               `json:"keys_revoked"`
-	ShareID      []byte            `json:"share_id,omitempty"`      // SHA-256 of the key share that is destroyed; final when StepShred begins
-	ExportSHA256 []byte            `json:"export_sha256,omitempty"` // SHA-256 of the exported archive
+	ID          string            `json:"id"`
+	Tenant      bulkhead.TenantID `json:"tenant"`
+	Reason      string            `json:"reason"`
+	By          string            `json:"by"`
+	Recipient   string            `json:"recipient,omitempty"`
+	NotBefore   int64             `json:"not_before,omitempty"`
+	AcceptLoss  bool              `json:"accept_loss,omitempty"`
+	Step        string            `json:"step"`
+	StartedAt   int64             `json:"started_at"` // Unix milliseconds
+	StepAt      int64             `json:"step_at"`    // start of the current step, in Unix milliseconds
+	KeysRevoked int               `json:"keys_revoked"`
+	// SHA-256 of the secret (key share) whose destruction makes the tenant's data undecryptable; final when
+	// the destruction (StepShred) begins
+	ShareID      []byte `json:"share_id,omitempty"`
+	ExportSHA256 []byte `json:"export_sha256,omitempty"` // SHA-256 of the exported archive
 	// ExportLost means that the data could not be exported: the tenant came back with a restored backup, but
 	// the secret needed to decrypt its data had already been destroyed.
-	ExportLost bool   `json:"export_lost,omitempty"`
-	DataKeySHA []byte `json:"data_key_sha,omitempty"` // SHA-256 of the sealed data key that is deleted; set when StepShred begins
+	ExportLost bool `json:"export_lost,omitempty"`
+	// SHA-256 of the tenant's encrypted data key, which the erasure deletes; set when the destruction
+	// (StepShred) begins
+	DataKeySHA []byte `json:"data_key_sha,omitempty"`
 	// nodes that have completed their part of StepDrain, StepShred or StepSnapshots
 	Confirmed   []Confirmation `json:"confirmed,omitempty"`
 	Passed      []Confirmation `json:"passed,omitempty"`  // completed steps with their end time; Node is empty
@@ -98,8 +104,8 @@ type AdvanceErasure struct {
 	Waiting    string `json:"waiting,omitempty"`
 }
 
-// CancelErasure cancels an erasure. It fails with erasure_in_progress once StepShred has begun.
-// Revoked keys stay revoked. The result is nil.
+// CancelErasure cancels an erasure. It fails with erasure_in_progress once the destruction of the data
+// (StepShred) has begun. Revoked keys stay revoked. The result is nil.
 type CancelErasure struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	ID     string            `json:"id"`

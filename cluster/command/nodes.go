@@ -8,7 +8,8 @@ type Node struct {
 	ID      string `json:"id"`                // permanent name, also used as the node's Raft address
 	Addr    string `json:"addr"`              // host:port of its cluster port, as the other nodes dial it
 	Version string `json:"version,omitempty"` // version of its build, for display only
-	Level   uint32 `json:"level"`             // highest feature level that its build supports
+	// highest feature level (version of the command set) that the node's build supports
+	Level uint32 `json:"level"`
 	// random ID of the disk that stores its journal replicas; changes when the disk is wiped
 	DiskID string `json:"disk_id"`
 	// random ID that the node's process generated when it last started

@@ -20,11 +20,13 @@ type OfferSlices struct {
 // Errors: slice_taken if the node does not offer the placement or another claim has it; not_assigned
 // if the node does not run the tenant.
 type BindSlice struct {
-	Tenant          bulkhead.TenantID   `json:"tenant"`
-	Claim           string              `json:"claim"`
-	ClaimGeneration uint64              `json:"claim_generation"` // must be the claim's current generation
-	Node            string              `json:"node"`
-	Placement       *gpu.SlicePlacement `json:"placement,omitempty"` // nil if the claim has no placement
-	State           string              `json:"state"`               // pending, bound, ready or lost
-	Reason          string              `json:"reason,omitempty"`    // for pending and lost: the cause and how to fix it
+	Tenant bulkhead.TenantID `json:"tenant"`
+	Claim  string            `json:"claim"`
+	// version of the tenant's slice request (claim); must be the current one
+	ClaimGeneration uint64 `json:"claim_generation"`
+	Node            string `json:"node"`
+	// part of a GPU that the request got; nil if it got none
+	Placement *gpu.SlicePlacement `json:"placement,omitempty"`
+	State     string              `json:"state"`            // pending, bound, ready or lost
+	Reason    string              `json:"reason,omitempty"` // for pending and lost: the cause and how to fix it
 }

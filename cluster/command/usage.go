@@ -9,17 +9,18 @@ import "github.com/bulkhead-ai/bulkhead"
 // fails with usage_changed unless Digest matches the rows in the state. The second proposal sets
 // Moved and deletes those rows. Usage that is committed in between stays in the state.
 type ArchiveUsage struct {
-	Tenant       bulkhead.TenantID `json:"tenant"`
-	Month        string            `json:"month"`           // YYYY-MM in the tenant's time zone
-	Until        string            `json:"until"`           // last day that the file covers, YYYY-MM-DD
-	Final        bool              `json:"final,omitempty"` // the file contains the month's statement and will not be replaced
-	Digest       []byte            `json:"digest"`          // digest of the archived rows; see state.View.UsageUntil
-	File         string            `json:"file"`            // hex SHA-256 of the file, which is also its name
-	Size         int64             `json:"size"`            // file size in bytes
-	Last         string            `json:"last"`            // latest day with usage in the file, YYYY-MM-DD
-	First        string            `json:"first"`           // earliest day in the file, YYYY-MM-DD
-	Salt         []byte            `json:"salt"`            // 32 random bytes needed to decrypt the file; deleted when the tenant is erased
-	RegisteredAt int64             `json:"registered_at"`   // Unix milliseconds
+	Tenant bulkhead.TenantID `json:"tenant"`
+	Month  string            `json:"month"` // YYYY-MM in the tenant's time zone
+	Until  string            `json:"until"` // last day that the file covers, YYYY-MM-DD
+	// the file contains the month's billing statement and will not be replaced
+	Final        bool   `json:"final,omitempty"`
+	Digest       []byte `json:"digest"`        // digest of the archived rows; see state.View.UsageUntil
+	File         string `json:"file"`          // hex SHA-256 of the file, which is also its name
+	Size         int64  `json:"size"`          // file size in bytes
+	Last         string `json:"last"`          // latest day with usage in the file, YYYY-MM-DD
+	First        string `json:"first"`         // earliest day in the file, YYYY-MM-DD
+	Salt         []byte `json:"salt"`          // 32 random bytes needed to decrypt the file; deleted when the tenant is erased
+	RegisteredAt int64  `json:"registered_at"` // Unix milliseconds
 	// the nodes have fetched the file, so its rows can be deleted from the state
 	Moved bool `json:"moved,omitempty"`
 }

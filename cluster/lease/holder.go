@@ -20,16 +20,16 @@ type Deadline interface {
 // HolderConfig configures a Holder. Renew, OnLost and Page are required.
 type HolderConfig struct {
 	Clock Clock    // defaults to BootTime
-	Page  Deadline // publishes the deadline to the workers
+	Page  Deadline // shared memory that publishes the lease deadline to the workers
 
 	// Renew asks the current leader to renew the lease, and returns nil if it was
 	// granted. One goroutine calls it repeatedly, each time with a timeout of half a
 	// second.
 	Renew func(ctx context.Context) error
 
-	// Ready reports whether the node may start to serve. While it returns false, a node without
-	// a lease does not accept a new one. If it is nil, the node is always ready. It does not apply
-	// to a sole member, which needs no grant.
+	// Ready reports whether the node may start to serve. While it returns false, a node without a lease does
+	// not accept a new one. If it is nil, the node is always ready. It does not apply to the only member of a
+	// cluster, which needs no lease from a leader.
 	Ready func() bool
 
 	// OnLost is called each time the lease is lost, before the node accepts a new one.

@@ -157,7 +157,7 @@ func TestLeaseIsMeasuredFromRequestTime(t *testing.T) {
 		if got := h.Deadline() - s.Now(); got > TTL-400*time.Millisecond {
 			t.Errorf("the deadline is %v away, more than was asked for", got)
 		}
-		s.setRenewBehavior(nil, time.Second) // slower than the holder waits
+		s.setRenewBehavior(nil, time.Second) // the renewal takes longer than the holder's timeout
 		time.Sleep(TTL + time.Second)
 		if h.Held() {
 			t.Error("held though no response came in time")

@@ -94,7 +94,8 @@ func (n *simNode) startWorkers() {
 	}
 }
 
-// workersServing returns the current incarnation of the workers and whether they would call a provider.
+// workersServing returns how many times workers have been started on the node, and whether the current ones
+// consider the lease valid and would therefore call a provider.
 func (n *simNode) workersServing() (incarnation int, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -103,12 +104,13 @@ func (n *simNode) workersServing() (incarnation int, ok bool) {
 
 // simulation holds the state of one simulated run.
 type simulation struct {
-	rnd                     *rand.Rand
-	rndMu                   sync.Mutex
-	node                    *simNode
-	mu                      sync.Mutex
-	leader                  *simLeader // receives the renewals; not always the current leader
-	expiredWorkerGeneration int        // latest generation of workers whose lease a leader reported as expired, or -1
+	rnd   *rand.Rand
+	rndMu sync.Mutex
+	node  *simNode
+	mu    sync.Mutex
+	// the leader that the node sends its renewals to; it may already have been replaced
+	leader                  *simLeader
+	expiredWorkerGeneration int // latest generation of workers whose lease a leader reported as expired, or -1
 	violations              []string
 	expirations             int // number of times a leader reported the lease as expired
 }

@@ -79,8 +79,8 @@ func (t *Table) RecordRenewal(node, boot string, at time.Duration) bool {
 	return true
 }
 
-// Release records that the process boot of the node gave up its lease. A late message
-// from an earlier process of the node has no effect.
+// Release records that the node's process with the boot ID boot gave up its lease. A late message from an
+// earlier process of the node has no effect.
 func (t *Table) Release(node, boot string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -23,8 +23,8 @@ func (n *nodeState) fitsGPUClaims(t *Tenant) bool {
 	return all
 }
 
-// allocateGPUClaims returns the node's allocations plus those that the tenant's claims would get, and
-// reports whether every claim fits. It does not modify the node.
+// allocateGPUClaims returns the node's GPU slice allocations plus those that the tenant's requests (claims)
+// would get, and reports whether every request fits. It does not modify the node.
 func (n *nodeState) allocateGPUClaims(t *Tenant) (allocations []gpu.Allocation, allFit bool) {
 	allocations = slices.Clip(n.Allocations)
 	allFit = true

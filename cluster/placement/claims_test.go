@@ -70,7 +70,8 @@ func TestPlanPrefersNodeWithRoomForRequestedGPUSlices(t *testing.T) {
 	}
 }
 
-// Within one plan, the claims of already placed tenants use up capacity although they are not bound yet.
+// Within one plan, the GPU slice requests of tenants that were placed earlier use up capacity, although the
+// node has not allocated the slices yet.
 func TestGPURequestsOfTenantsPlacedEarlierInPlanUseUpCapacity(t *testing.T) {
 	f := Input{Nodes: threeNodes()}
 	f.Nodes[0].Offer, f.Nodes[1].Offer = gpuInventory("a"), gpuInventory("b")

@@ -18,8 +18,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// ReplicationFactor is the number of voters of a tenant's journal, if the cluster has that many
-// nodes.
+// ReplicationFactor is the number of voting replicas of a tenant's journal (its write-ahead log), if the
+// cluster has that many nodes.
 const ReplicationFactor = 3
 
 // maxReplicaLagRecords is the number of records by which a replica may trail the best replica and still
@@ -43,7 +43,7 @@ type Node struct {
 	Flapping    bool   // the node lost its lease recently and gets new tenants only as a last resort
 	Full        bool   // the disk is almost full: the node's tenants move away, and it gets new ones only as a last resort
 	Draining    bool
-	Outdated    bool // the node's build does not support the cluster's feature level
+	Outdated    bool // the node's build is too old for the commands that the cluster uses
 	Capacity    command.Capacity
 	Labels      map[string]string
 	Offer       gpu.Inventory    // GPUs and other resources that tenants can reserve on the node
@@ -66,7 +66,7 @@ type Tenant struct {
 	Voters    []command.Replica
 	Learners  []command.Replica
 	Positions map[string]Position // last reported position of each node's replica, by node ID
-	Repairing []string            // nodes whose replica does not count until it is repaired
+	Repairing []string            // nodes whose replica is damaged and does not count toward a quorum until it is repaired
 }
 
 // Position is the end of a journal replica.
@@ -81,7 +81,8 @@ type Unplaced struct {
 	Reason string            `json:"reason"`
 }
 
-// Repair is a change to the learners of a tenant's journal that restores missing replicas.
+// Repair adds or removes non-voting replicas (learners) of a tenant's journal, in order to replace lost
+// replicas.
 type Repair struct {
 	Tenant   bulkhead.TenantID
 	Epoch    bulkhead.Epoch

@@ -19,14 +19,14 @@ type planner struct {
 	nodes       []*nodeState // sorted by ID
 	byID        map[string]*nodeState
 	tenants     []Tenant // sorted by ID
-	totalWeight float64  // sum of the weights of all tenants
+	totalWeight float64  // sum of the load weights of all tenants; see tenantLoadWeight
 }
 
 // nodeState is a node together with the totals of the tenants assigned to it.
 type nodeState struct {
 	Node
 	reserved     command.Capacity // sum of the tenants' reservations
-	weight       float64          // sum of the tenants' weights
+	weight       float64          // total load of the node's tenants; see tenantLoadWeight
 	replicaCount int              // number of journal replicas on the node
 }
 
@@ -88,7 +88,8 @@ func (n *nodeState) unavailableReason() string {
 	return ""
 }
 
-// violatedConstraintReason returns why the tenant's pin or labels exclude the node, or "" if they do not.
+// violatedConstraintReason returns why the node is excluded because the tenant is pinned to another node or
+// requires other labels, or "" if they do not.
 func (n *nodeState) violatedConstraintReason(t *Tenant) string {
 	if t.Pin != "" && t.Pin != n.ID {
 		return "the tenant is pinned to " + t.Pin

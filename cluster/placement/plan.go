@@ -55,10 +55,10 @@ func (pl *planner) move(t *Tenant, to *nodeState) command.Move {
 	return m
 }
 
-// Relocate returns moves of running tenants, to be executed in order, with idle tenants first. A
-// tenant must leave a node that is draining or that its pin or labels no longer allow; stuck lists
-// those that have nowhere to go. A tenant also leaves a node whose disk is full or that does not fit
-// its claims, provided that another node is better in that respect.
+// Relocate returns moves of running tenants, to be executed in order, with idle tenants first. A tenant must
+// leave a node that is draining or that its pin or labels no longer allow; stuck lists those that have nowhere
+// to go. A tenant also leaves a node whose disk is full or that has no room for the GPU slices that it
+// requests, provided that another node is better in that respect.
 func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 	pl := newPlanner(f)
 	var list []*Tenant

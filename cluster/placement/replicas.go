@@ -7,9 +7,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// chooseVoters selects the voters for a new tenant's journal: the owner and two other nodes. It
-// prefers live nodes, then nodes with fewer replicas. A node that is down is still better than no
-// third voter: the quorum is two either way, and the node counts again when it returns.
+// chooseVoters selects the voters for a new tenant's journal: owner, the node that runs the tenant, and two
+// other nodes. It prefers live nodes, then nodes with fewer replicas. A node that is down is still better than
+// no third voter: the quorum is two either way, and the node counts again when it returns.
 func (pl *planner) chooseVoters(t *Tenant, owner *nodeState) []command.Replica {
 	others := slices.DeleteFunc(slices.Clone(pl.nodes), func(p *nodeState) bool { return p == owner || p.DiskID == "" })
 	slices.SortFunc(others, func(x, y *nodeState) int {
@@ -60,8 +60,8 @@ func Repairs(f Input) (list []Repair) {
 	return list
 }
 
-// UnderReplicated returns the number of tenants whose journal has too few voters on current disks, or
-// a voter whose replica is being repaired.
+// UnderReplicated returns the number of tenants whose journal has too few voting replicas whose node and disk
+// still exist, or a voter whose replica is being repaired.
 func UnderReplicated(f Input) (tenants int) {
 	pl := newPlanner(f)
 	for i := range pl.tenants {

@@ -138,7 +138,7 @@ func TestTenantsMoveGraduallyToRecoveredNode(t *testing.T) {
 	applyMoves(&f, moves, "")
 	f.Nodes[2].Alive = true
 	for i := range f.Tenants {
-		f.Tenants[i].Voters = nil // ignore replicas in this test
+		f.Tenants[i].Voters = nil // the locations of journal replicas must not restrict the moves in this test
 		f.Tenants[i].Busy = i%2 == 0
 	}
 	var b Balancer

@@ -244,12 +244,12 @@ func (o *testOwner) waitForCatchUp(node string) error {
 	return o.waitForPeer(node, func(p PeerStatus) bool { return p.Connected && p.Counted && p.Acked == o.writer.journal.head.Seq })
 }
 
-// waitForDisconnect waits until the owner has noticed that the peer is unreachable.
+// waitForDisconnect waits until the replicating node has noticed that the peer is unreachable.
 func (o *testOwner) waitForDisconnect(node string) error {
 	return o.waitForPeer(node, func(p PeerStatus) bool { return !p.Connected })
 }
 
-// waitForPeer waits until the owner's status of the peer satisfies the condition.
+// waitForPeer waits until the status that the replicating node reports for the peer satisfies the condition.
 func (o *testOwner) waitForPeer(node string, condition func(PeerStatus) bool) error {
 	err := testbed.WaitFor(time.Minute, "the expected status of "+node, func() bool {
 		status, _ := o.node.store.Status(tenant)
@@ -347,8 +347,8 @@ func TestFailoverKeepsRecordsAndFencesOldWriter(t *testing.T) {
 	tc.requireSameSegments(0, 1, 2)
 }
 
-// A failover with a stale epoch returns the highest epoch that any replica has promised,
-// including the local replica. A retry above that epoch finds all records.
+// A failover with a stale epoch returns the highest epoch that any replica has accepted, including the local
+// replica. A retry above that epoch finds all records.
 func TestFailoverWithStaleEpochReportsHighestEpochKnownToReplicas(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
 	tc := newTestCluster(t, 3)
@@ -367,7 +367,7 @@ func TestFailoverWithStaleEpochReportsHighestEpochKnownToReplicas(t *testing.T) 
 			t.Errorf("node %d: promised %d, %v", i, got, err)
 		}
 	}
-	wiped := tc.nodes[1] // learns the promised epoch only from its peers
+	wiped := tc.nodes[1] // a node with a wiped disk learns the latest epoch only from its peers
 	wiped.stop()
 	must(t, os.RemoveAll(wiped.dir))
 	wiped.start()
@@ -380,7 +380,7 @@ func TestFailoverWithStaleEpochReportsHighestEpochKnownToReplicas(t *testing.T) 
 		t.Errorf("took over record %d of %d: %v", pos.Seq, head, err)
 	}
 	_, err = wiped.store.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: tc.voters()})
-	if got := PromisedEpoch(err); got != 31 { // the same epoch twice
+	if got := PromisedEpoch(err); got != 31 { // a failover fails if it reuses an epoch
 		t.Errorf("again: promised %d, %v", got, err)
 	}
 	tc.nodes[2].stop()
@@ -405,7 +405,7 @@ func TestLaggingReplicaCatchesUp(t *testing.T) {
 	must(t, o.waitForCatchUp("n2"))
 	tc.requireSameSegments(0, 2)
 	tc.nodes[1].stop()
-	must(t, o.write(1, 0)) // the quorum now depends on n2
+	must(t, o.write(1, 0)) // a quorum is now impossible without n2
 	o.close()
 	tc.nodes[0].stop()
 	if _, err := tc.startOwner(2, OwnerConfig{Voters: voters}); !errors.Is(err, ErrNoQuorum) {

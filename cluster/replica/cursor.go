@@ -156,7 +156,7 @@ func (cur *cursor) readAfter(p Point, limit uint64) (chunk, error) {
 	return cur.next(limit, maxChunkBytes-maxChunkBytes/4)
 }
 
-// next returns the following groups from one segment: at most maxBytes bytes, and only records up
+// next returns the following groups of records from one segment: at most maxBytes bytes, and only records up
 // to limit. If there are none yet, the chunk is empty. Its data is valid until the next call.
 func (cur *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 	for {
@@ -211,9 +211,9 @@ func (cur *cursor) read(limit uint64, maxBytes int) (int, error) {
 	return int(cur.nextOffset - from), nil
 }
 
-// advance moves past the next groups of the current segment and returns their number. It passes
-// at most maxGroups groups (0 is unlimited) and maxBytes bytes, and only groups that end at or
-// before record limit.
+// advance moves past the next groups (batches of records written together) of the current segment and returns
+// their number. It passes at most maxGroups groups (0 is unlimited) and maxBytes bytes, and only groups that
+// end at or before record limit.
 func (cur *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err error) {
 	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, cur.header.Size-cur.nextOffset)
 	if size <= 0 || cur.position.Seq >= limit {
@@ -232,7 +232,7 @@ func (cur *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err er
 			return n, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		if err != nil && maxGroups == 1 && size == singleGroupReadBytes {
-			// The group may be longer than the bytes that were read.
+			// The next group of records may be longer than the bytes that were read.
 			if have, err = cur.fillBuffer(min(int64(maxBytes), cur.header.Size-cur.nextOffset)); err != nil {
 				return n, err
 			}

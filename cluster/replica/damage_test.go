@@ -41,8 +41,8 @@ func editFile(t testing.TB, name string, edit func(b []byte)) {
 // lengthWithoutTrailingZeros returns the length of a segment without its trailing zeros.
 func lengthWithoutTrailingZeros(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
 
-// The owner repairs each kind of damage on a peer's disk, after which the replica counts toward
-// the quorum again.
+// The node that runs the tenant repairs each kind of damage on a peer's disk, after which the replica counts
+// toward the quorum again.
 func TestDamagedReplicaIsRepaired(t *testing.T) {
 	t.Parallel()
 	tc := newTestCluster(t, 3)
@@ -255,8 +255,8 @@ func TestReplicaRecoversFromFullDisk(t *testing.T) {
 	tc.requireSameSegments(0, 2)
 }
 
-// If a power failure loses any sectors of the last group, opening the journal drops that group
-// and keeps all earlier groups.
+// If a power failure loses any sectors of the last batch of records, opening the journal drops that batch and
+// keeps all earlier ones.
 func TestOpenDropsPartiallyWrittenLastBatchOfRecords(t *testing.T) {
 	d := newMemDisk()
 	dir, err := d.newProcessView().OpenDir("journal", true)
@@ -357,8 +357,8 @@ func TestDirLockIsExclusive(t *testing.T) {
 	must(t, dirs[1].Lock())
 }
 
-// A promise that cannot be written because the disk is full is rejected, but the replica is not
-// poisoned. It counts toward the quorum again as soon as there is space.
+// If a replica cannot store the new epoch of a failover because its disk is full, it rejects the request but
+// is not disabled. It counts toward the quorum again as soon as there is space.
 func TestReplicaRecoversFromFullDiskDuringFailover(t *testing.T) {
 	tc := newTestCluster(t, 3)
 	o, err := tc.startOwner(0, OwnerConfig{})

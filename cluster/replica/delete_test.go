@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A deleted replica is not recreated by a remote owner that is still running, by a failover in
-// the same epoch, or by a restart. A new tenant with the same name continues at a higher epoch.
+// A deleted replica is not recreated by another node that is still replicating the tenant's journal, by a
+// failover in the same epoch, or by a restart. A new tenant with the same name continues at a higher epoch.
 func TestDeletedReplicaIsNotRecreated(t *testing.T) {
 	tc := newTestCluster(t, 3)
 	o, err := tc.startOwner(0, OwnerConfig{})

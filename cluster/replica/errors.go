@@ -50,7 +50,8 @@ var wireErrors = map[byte]error{
 	6: ErrBusy, 7: ErrProtocol, 8: ErrExpired, 9: ErrDamaged, 10: ErrClosed,
 }
 
-// fencedError wraps ErrFenced and carries the epoch that this node has promised, below which it rejects all requests.
+// fencedError wraps ErrFenced and carries the newest epoch (fencing token) that this node has accepted; it
+// rejects all requests of older epochs.
 type fencedError struct{ promisedEpoch bulkhead.Epoch }
 
 func (f *fencedError) Unwrap() error { return ErrFenced }
@@ -59,9 +60,9 @@ func (f *fencedError) Error() string {
 	return fmt.Sprintf("%v: %d is promised", ErrFenced, f.promisedEpoch)
 }
 
-// PromisedEpoch returns the epoch that a replica had promised when Failover failed with
-// ErrFenced, and 0 for any other error. The epoch can be higher than every epoch in the
-// cluster state if that state was restored from an older snapshot.
+// PromisedEpoch returns the newer epoch (fencing token) that a replica had already accepted when Failover
+// failed with ErrFenced, and 0 for any other error. The epoch can be higher than every epoch in the cluster
+// state if that state was restored from an older snapshot.
 func PromisedEpoch(err error) bulkhead.Epoch {
 	var own *fencedError
 	if errors.As(err, &own) {

@@ -26,10 +26,10 @@ const (
 	sealRetryDelay = 200 * time.Millisecond // pause between attempts to reach a node
 )
 
-// Failover seals a quorum of the voters' replicas with the new epoch, chooses the most advanced
-// replica and makes this node's replica equal to it. When it succeeds, no record of an older epoch
-// can be acknowledged anymore, and this node's journal contains every acknowledged record. The
-// worker of the new epoch may then start and write to the journal.
+// Failover takes over a tenant's journal on this node. It makes a quorum of the voting replicas reject older
+// epochs (it seals them), chooses the most advanced replica and makes this node's replica equal to it. When it
+// succeeds, no record of an older epoch can be acknowledged anymore, and this node's journal contains every
+// acknowledged record. The worker of the new epoch may then start and write to the journal.
 //
 // The error is a *bulkhead.Error of kind Unavailable; see ErrNoQuorum and the errors after it for
 // most of the codes. Failover may be retried with the same epoch, except after ErrFenced, when it
@@ -123,7 +123,8 @@ func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (P
 	return pos, err
 }
 
-// release ends the use of the replica that sealLocal began. The last user closes the replica.
+// release ends a failover's use of the replica, which sealLocal registered. The replica's files are closed
+// when no user is left.
 func (tr *tenantReplica) release() {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -143,8 +144,8 @@ type sealResult struct {
 	err   error
 }
 
-// sealQuorum sends Seal to all voters concurrently and returns as soon as a quorum of healthy
-// replicas has promised the epoch. It returns their results; the caller must close the connections.
+// sealQuorum asks all voters concurrently to reject older epochs, and returns as soon as a quorum of healthy
+// replicas has agreed. It returns their results; the caller must close the connections.
 func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealResult) (counted []sealResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
 	results := make(chan sealResult)
@@ -205,8 +206,8 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 	return counted, st.quorumError(need, len(counted), damaged, reasons)
 }
 
-// quorumError returns the error for a failover that sealed too few healthy replicas. It wraps
-// ErrDamaged if the damaged replicas would have completed the quorum, and ErrNoQuorum otherwise.
+// quorumError returns the error for a failover in which too few healthy replicas accepted the new epoch. It
+// wraps ErrDamaged if the damaged replicas would have completed the quorum, and ErrNoQuorum otherwise.
 func (st *Store) quorumError(need, have, damaged int, reasons []error) error {
 	cause := ErrNoQuorum
 	if have+damaged >= need {
@@ -244,7 +245,8 @@ func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverR
 // from the peers in results in turn, and the hash chain verifies that their records are the right ones.
 func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, local, best Position, results []sealResult) error {
 	var errs []error
-	// Make two passes, because a truncation in the first may have emptied the local replica.
+	// Try every peer twice, because a failed truncation in the first pass may have emptied the local replica,
+	// which then has to be copied again.
 	for i, result := range slices.Concat(results, results) {
 		if result.conn == nil {
 			continue
@@ -357,8 +359,8 @@ func (tr *tenantReplica) appendLocal(epoch bulkhead.Epoch, fetched chunk) (Point
 	return tr.journal.head, nil
 }
 
-// handOverToWorker passes the replica to the worker of the new epoch. The store does not modify it again
-// until a newer epoch is promised.
+// handOverToWorker passes the replica to the worker of the new epoch. The store does not modify it again until
+// a newer epoch begins.
 func (tr *tenantReplica) handOverToWorker(epoch bulkhead.Epoch, best Position) (Position, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()

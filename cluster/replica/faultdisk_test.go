@@ -13,7 +13,7 @@ type faultDisk struct {
 	mu            sync.Mutex
 	syncErr       error // returned by Datasync on segments
 	allocateErr   error // returned by Allocate
-	metadataErr   error // returned by WriteAt on files other than segments, such as the promise file
+	metadataErr   error // returned by WriteAt on files other than segments, such as the one that stores the epoch
 	datasyncCalls int   // number of Datasync calls on segments, including failed calls
 }
 

@@ -87,8 +87,9 @@ type chunk struct {
 	segmentFirstSeq uint64 // sequence number of the segment's first record, which names the file
 	offset          int64  // offset of data in the segment file
 	data            []byte
-	// committedSeq is the last record that the owner knows to be on a quorum. A segment that retention has
-	// dropped is deleted only after the record that announced this is on a quorum.
+	// committedSeq is the last record that the sender knows to be stored by a quorum. The receiver needs it
+	// for retention: it deletes an expired segment only after the record that declared the segment expired is
+	// stored by a quorum.
 	committedSeq uint64
 }
 
@@ -112,8 +113,9 @@ type frame struct {
 	hello    hello
 	epoch    bulkhead.Epoch // set in Seal frames
 	position Position
-	seq      uint64 // set for typeFindPoint, typeAcked and typeMarkComplete; typePoint echoes the request's value
-	point    Point  // set in Point and Fetch frames
+	// record sequence number; set in FindPoint, Acked and MarkComplete frames, and echoed in Point frames
+	seq      uint64
+	point    Point // set in Point and Fetch frames
 	chunk    chunk
 	truncate truncation
 	err      *peerError

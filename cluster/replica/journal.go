@@ -24,9 +24,10 @@ type journal struct {
 	head          Point            // position after the last record
 	epoch         bulkhead.Epoch   // epoch in which the last record was written
 	oldestKeptSeq uint64           // sequence number of the first record that retention keeps
-	// retentionChangeSeq is the record that set oldestKeptSeq, or a later one. Segments before oldestKeptSeq
-	// are removed only once committedSeq, the last record known to be on a quorum, reaches
-	// retentionChangeSeq. Until then a truncation could still undo the change.
+	// retentionChangeSeq is the sequence number of the record that last moved the retention boundary
+	// (oldestKeptSeq), or of a later record. Segments before oldestKeptSeq are removed only once committedSeq,
+	// the last record known to be on a quorum, reaches retentionChangeSeq. Until then a truncation could still
+	// undo the change.
 	retentionChangeSeq, committedSeq uint64
 	syncedSeq                        uint64 // sequence number of the last durable record
 	dirty                            bool   // there are writes that have not been synced
@@ -70,8 +71,9 @@ func openJournal(dir Dir, s *preallocator, resetAt uint64, deep bool) (*journal,
 	return j, nil
 }
 
-// readNewestSegment reads the newest segment up to its last group. It returns the offset of the first
-// group that may not have been synced, and the end offset of a torn write after the last group.
+// readNewestSegment reads the newest segment up to its last group (batch of records written together). It
+// returns the offset of the first group that may not have been synced, and the end offset of a torn write
+// after the last group.
 func (j *journal) readNewestSegment(first uint64) (unsynced, tornEnd int64, err error) {
 	name := segment.SegmentName(first)
 	f, err := j.dir.Open(name, true)
@@ -143,8 +145,8 @@ func (j *journal) readHeaders(firsts []uint64) (leftovers []uint64, err error) {
 	return firsts[:i], nil
 }
 
-// readAll reads every group in the segments that are kept, and returns ErrDamaged if
-// one is unreadable.
+// readAll reads every group of records in the segments that have not expired, and returns ErrDamaged if one is
+// unreadable.
 func (j *journal) readAll() error {
 	cur := cursor{dir: j.dir}
 	defer cur.Close()
@@ -188,9 +190,9 @@ func (j *journal) findLastIntactRecord(firsts []uint64, cause error) error {
 	return nil
 }
 
-// repairTail zeroes a torn write after the last group, up to the offset tornEnd. It also rewrites
-// the groups from the offset unsynced, because after an earlier disk error the kernel may hold
-// them only in memory.
+// repairTail zeroes a torn write after the last group of records, up to the offset tornEnd. It also rewrites
+// the groups from the offset unsynced, because after an earlier disk error the kernel may hold them only in
+// memory.
 func (j *journal) repairTail(unsynced, tornEnd int64) error {
 	if tornEnd > j.writeOffset {
 		if _, err := j.f.WriteAt(make([]byte, tornEnd-j.writeOffset), j.writeOffset); err != nil {
@@ -239,9 +241,8 @@ func (j *journal) lastBoundaryAtOrBefore(seq uint64) (Point, error) {
 	return cur.lastBoundaryAtOrBefore(seq)
 }
 
-// append writes a chunk whose groups have epochs up to maxEpoch. The groups are durable after
-// sync. ErrPosition leaves the replica unchanged; after ErrProtocol it may contain the first
-// groups of the chunk.
+// append writes a chunk whose groups of records have epochs up to maxEpoch. The groups are durable after sync.
+// ErrPosition leaves the replica unchanged; after ErrProtocol it may contain the first groups of the chunk.
 func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
 	if j.damageErr != nil {
 		return fmt.Errorf("%w: %w", ErrPosition, j.damageErr)
@@ -303,7 +304,7 @@ func groupsWritableWithoutSync(groups []segment.Group, synced uint64) (n int, si
 	return n, size
 }
 
-// advance moves the end of the replica past the group g, which has just been written.
+// advance moves the end of the replica past the group of records g, which has just been written.
 func (j *journal) advance(g segment.Group) {
 	if g.Oldest != j.oldestKeptSeq {
 		j.retentionChangeSeq = g.Last
@@ -324,7 +325,7 @@ func nextSegmentSize(segs []segment.Header) int64 {
 	return min(size*growth, full)
 }
 
-// sync makes all appended groups durable and then removes expired segments.
+// sync makes all appended records durable and then removes expired segments.
 func (j *journal) sync() error {
 	if !j.dirty {
 		return nil
@@ -336,8 +337,8 @@ func (j *journal) sync() error {
 	return j.removeExpired()
 }
 
-// removeExpired removes the segments that contain only records before j.oldestKeptSeq, once the record
-// that set j.oldestKeptSeq is on a quorum.
+// removeExpired removes the segments that contain only records before j.oldestKeptSeq, once the record that
+// moved this retention boundary is stored by a quorum and so cannot be undone.
 func (j *journal) removeExpired() error {
 	if j.retentionChangeSeq > j.committedSeq {
 		return nil

@@ -43,7 +43,7 @@ const (
 	// maxRecentChunkBytes is how much of the newest journal data is kept in memory. Peers that are
 	// further behind are served from the files.
 	maxRecentChunkBytes = 256 << 10
-	promoteRetryDelay   = time.Second // pause after a failed promotion
+	promoteRetryDelay   = time.Second // pause after a failed attempt to make a learner a voter
 )
 
 // Replicate sends the worker's journal to the other nodes, and reports to the worker up to which
@@ -104,7 +104,7 @@ type owner struct {
 	replicas         Replicas          // current voters and learners
 	proposedVoters   []command.Replica // proposed voters, which may already be in effect; nil if there is no proposal
 	previousVoters   []command.Replica // voters that the pending proposal replaces
-	proposedReplicas Replicas          // replica set that the pending proposal requests
+	proposedReplicas Replicas          // voters and learners that the pending Raft proposal requests
 	peers            map[command.Replica]*peer
 	recentChunks     []chunk       // the newest contiguous chunks of the journal
 	recentBytes      int           // size of the data in recentChunks
@@ -311,8 +311,8 @@ func (o *owner) watchUpdates(ctx context.Context) {
 	}
 }
 
-// setReplicas makes set the current voters and learners. settled means that set is the result of
-// the pending proposal, which therefore cannot take effect later.
+// setReplicas makes set the current voters and learners. settled means that set is Raft's answer to the
+// pending proposal to promote a learner, so that this proposal is no longer in doubt.
 func (o *owner) setReplicas(ctx context.Context, set Replicas, settled bool) {
 	o.mu.Lock()
 	if settled || sameSet(set.Voters, o.proposedVoters) {

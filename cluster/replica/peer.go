@@ -30,7 +30,7 @@ type peer struct {
 
 	// Guarded by o.mu.
 	connected        bool
-	countsForQuorum  bool        // the replica is complete, so ackedSeq counts toward a quorum
+	countsForQuorum  bool        // the replica has lost no records, so its acknowledgments count toward a quorum
 	ackedSeq         uint64      // sequence number of the last record that the replica has synced
 	unacked          []sentChunk // chunks that have not been acknowledged yet
 	sentSeq          uint64      // sequence number of the last record sent
@@ -179,7 +179,7 @@ func (p *peer) reportIfLocalDamage(err error) error {
 	return err
 }
 
-// waitForFirstRecord blocks until the worker has written the first record of its epoch.
+// waitForFirstRecord blocks until the worker has written its first record since the failover.
 func (p *peer) waitForFirstRecord(ctx context.Context) error {
 	for {
 		p.owner.mu.Lock()

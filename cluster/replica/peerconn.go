@@ -47,7 +47,8 @@ func (st *Store) dial(
 	return pc, pos, nil
 }
 
-// handshake sends Hello and Seal, and checks that the expected disk responds.
+// handshake identifies the tenant and epoch to the peer (Hello), makes it reject older epochs (Seal), and
+// checks that it has the expected disk.
 func (pc *peerConn) handshake(tenant bulkhead.TenantID, epoch bulkhead.Epoch) (Position, error) {
 	if err := pc.send(&frame{typ: typeHello, hello: hello{tenant, epoch, pc.replica.DiskID}}); err != nil {
 		return Position{}, err

@@ -22,8 +22,8 @@ import (
 //	+--------+-----------+-------+------+-------------+-----+
 type epochPromise struct {
 	epoch bulkhead.Epoch // requests of older epochs are rejected
-	// incomplete means that the replica has lost acknowledged records. It does not count toward a
-	// quorum until an owner confirms that it is complete.
+	// incomplete means that the replica has lost acknowledged records. It does not count toward a quorum until
+	// the node that runs the tenant confirms that it has all records again.
 	incomplete bool
 	// resetSeq is the sequence number at which the replica restarted when all its records were last
 	// discarded, or 0 if that never happened. Segment files before this number are expected to be missing,

@@ -162,7 +162,7 @@ func (o *owner) syncLocal() error {
 	return nil
 }
 
-// Status is the replication state of a tenant's journal whose owner is this node.
+// Status is the replication state of a tenant's journal whose worker runs on this node.
 type Status struct {
 	Tenant        bulkhead.TenantID
 	Epoch         bulkhead.Epoch
@@ -177,14 +177,14 @@ type PeerStatus struct {
 	Replica   command.Replica
 	Voter     bool
 	Connected bool
-	Counted   bool   // the replica is complete, so it can count toward a quorum
+	Counted   bool   // the replica has lost no records, so it can count toward a quorum
 	Acked     uint64 // sequence number of the last record that the replica has synced
 	Lag       uint64 // number of records by which the replica trails Status.Head
 	Err       error  // why it is not connected
 }
 
-// Status returns the state of a tenant's journal, and false if this node does not own
-// it.
+// Status returns the replication state of a tenant's journal, and false if the tenant's worker does not run on
+// this node.
 func (st *Store) Status(tenant bulkhead.TenantID) (Status, bool) {
 	st.mu.Lock()
 	tr := st.replicas[tenant]
@@ -201,7 +201,7 @@ func (st *Store) Status(tenant bulkhead.TenantID) (Status, bool) {
 	return o.status(), true
 }
 
-// Statuses returns the state of all journals that this node owns, sorted by tenant.
+// Statuses returns the replication state of all journals whose workers run on this node, sorted by tenant.
 func (st *Store) Statuses() []Status {
 	st.mu.Lock()
 	var tenants []bulkhead.TenantID

@@ -67,9 +67,9 @@ func quorumSeq(voters []command.Replica, self command.Replica, head uint64, acke
 	return seqs[len(seqs)-quorumSize(len(seqs))]
 }
 
-// isMoreUpToDate reports whether a failover prefers replica a to replica b: the later epoch wins,
-// then the greater length. Length alone is not enough, because the end of a long replica may come
-// from an earlier owner and may never have been acknowledged.
+// isMoreUpToDate reports whether a failover prefers replica a to replica b: the later epoch wins, then the
+// greater length. Length alone is not enough, because the end of a long replica may come from a node that ran
+// the tenant earlier, and may never have been acknowledged.
 func isMoreUpToDate(a, b Position) bool {
 	if a.Epoch != b.Epoch {
 		return a.Epoch > b.Epoch

@@ -11,10 +11,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// RunScrubber scrubs the replicas of the tenants that list returns, one after the other, until
-// ctx ends. It starts immediately and waits for interval after each round. Without scrubbing, a
-// flipped bit in an old segment would be noticed only when the segment is needed, and the other
-// replicas might be gone by then.
+// RunScrubber checks for corruption (scrubs) the replicas of the tenants that list returns, one after the
+// other, until ctx ends. It starts immediately and waits for interval after each round. Without scrubbing, a
+// flipped bit in an old segment would be noticed only when the segment is needed, and the other replicas might
+// be gone by then.
 func (st *Store) RunScrubber(ctx context.Context, interval time.Duration, list func() []bulkhead.TenantID) {
 	for {
 		for _, tenant := range list() {
@@ -32,12 +32,11 @@ func (st *Store) RunScrubber(ctx context.Context, interval time.Duration, list f
 	}
 }
 
-// Scrub verifies this node's replica of a tenant's journal, reading no faster than
-// StoreConfig.RateLimit allows. If it finds damage, it durably marks the replica as incomplete,
-// closes the replica's streams and returns ErrDamaged. The owner repairs the replica when it
-// reconnects. If this node is the owner, Replicate returns once enough other replicas are
-// complete to repair this one. The worker keeps running until then, because new records are not
-// affected.
+// Scrub verifies this node's replica of a tenant's journal, reading no faster than StoreConfig.RateLimit
+// allows. If it finds damage, it durably marks the replica as incomplete, closes the replica's streams and
+// returns ErrDamaged. The node that runs the tenant repairs the replica when it reconnects. If that is this
+// node, Replicate returns once enough other replicas are complete to repair this one. The worker keeps running
+// until then, because new records are not affected.
 func (st *Store) Scrub(ctx context.Context, tenant bulkhead.TenantID) error {
 	tr, err := st.replicaFor(tenant)
 	if err != nil {
@@ -86,8 +85,9 @@ func scrubDir(ctx context.Context, fsys FS, path string, limit RateLimit) error 
 	return err
 }
 
-// handleDamage marks a replica that may be in use as incomplete, and triggers its repair by closing
-// its streams or by making its owner step down. tr.mu must be held.
+// handleDamage marks a replica that may be in use as incomplete, and triggers its repair by closing its
+// streams or, if this node runs the tenant, by ending Replicate so that a new failover follows. tr.mu must be
+// held.
 func (tr *tenantReplica) handleDamage(damage error) error {
 	err := tr.markIncomplete(damage)
 	tr.damageCount++
@@ -98,7 +98,8 @@ func (tr *tenantReplica) handleDamage(damage error) error {
 		o.stepDown(damage)
 		return err
 	}
-	for c := range tr.streams { // The owner reconnects immediately, even if it has nothing to send.
+	// Closing makes the sending node reconnect and repair the replica, even if it has nothing to send.
+	for c := range tr.streams {
 		c.Close()
 	}
 	if tr.journal != nil { // The next open verifies every segment.
@@ -121,8 +122,8 @@ func (tr *tenantReplica) tryHandleDamage(o *owner, damage error) {
 	tr.handleDamage(damage)
 }
 
-// stepDown records damage in the owner's own replica. Replicate then returns as soon as a quorum
-// of the other voters is up to date, because the next failover needs them to repair this replica.
+// stepDown records damage in the replica of this node, which runs the tenant. Replicate then returns as soon
+// as a quorum of the other voters is up to date, because the next failover needs them to repair this replica.
 func (o *owner) stepDown(damage error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -133,8 +134,8 @@ func (o *owner) stepDown(damage error) {
 	o.maybeStepDownLocked()
 }
 
-// maybeStepDownLocked stops the owner if its replica is damaged and a quorum of the other voters
-// holds every committed record. o.mu must be held.
+// maybeStepDownLocked stops replicating from this node if its own replica is damaged and a quorum of the other
+// voters holds every committed record. o.mu must be held.
 func (o *owner) maybeStepDownLocked() {
 	if o.damageErr == nil || o.epochFirstSeq == 0 {
 		return

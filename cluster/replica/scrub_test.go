@@ -47,8 +47,9 @@ func TestDamageFoundByScrubIsRepairedWithoutRestart(t *testing.T) {
 	}
 }
 
-// An owner with a damaged replica stops, so that the next failover repairs it from the peers. It
-// keeps running while too few peers are healthy, because that failover could not succeed.
+// If the node that runs the tenant has a damaged replica, it stops replicating, so that the next failover
+// repairs the replica from the peers. It keeps running while too few peers are healthy, because that failover
+// could not succeed.
 func TestPrimaryWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
 	tc, o := newReplicatedJournal(t)
 	tc.nodes[2].stop()
@@ -78,7 +79,7 @@ func TestPrimaryWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
 	}
 }
 
-// The owner finds the damage when it reads the old segment to send it to a learner.
+// The node that runs the tenant finds the damage when it reads the old segment to send it to a learner.
 func TestPrimaryStepsDownWhenItReadsDamagedSegmentForLaggingPeer(t *testing.T) {
 	tc := newTestCluster(t, 4)
 	voters := tc.voters()[:3]

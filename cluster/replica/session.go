@@ -20,14 +20,16 @@ const (
 
 // session serves one stream from another node.
 type session struct {
-	store              *Store
-	conn               net.Conn
-	r                  *bufio.Reader
-	readBuf            []byte // reused for received frames
-	writeBuf           []byte // reused for sent frames
-	hello              hello
-	replica            *tenantReplica
-	sealed             bool   // the replica accepted the session's epoch, so the session keeps it open (useCount)
+	store    *Store
+	conn     net.Conn
+	r        *bufio.Reader
+	readBuf  []byte // reused for received frames
+	writeBuf []byte // reused for sent frames
+	hello    hello
+	replica  *tenantReplica
+	// the replica has accepted the session's epoch, and the session counts as a user that keeps the replica
+	// open
+	sealed             bool
 	needsAck           bool   // records have been appended but not yet acknowledged
 	damageCountAtStart int    // the replica's damage count when the session began, to detect damage found later
 	fetchCursor        cursor // read position after the previous Fetch
@@ -132,8 +134,8 @@ func (s *session) readHello() error {
 	return s.conn.SetReadDeadline(time.Time{})
 }
 
-// handle executes one request and returns the response, which is nil for Append. It checks the
-// promised epoch and does the work under the same lock.
+// handle executes one request and returns the response, which is nil for Append. It checks that no newer epoch
+// has begun and does the work under one lock, so that none can begin in between.
 func (s *session) handle(ctx context.Context, f *frame) (*frame, error) {
 	tr := s.replica
 	tr.mu.Lock()
@@ -216,8 +218,8 @@ func (s *session) acknowledge() error {
 	return s.write(&frame{typ: typeAcked, seq: seq})
 }
 
-// syncAppends syncs the replica and returns its last record. It fails if the session's epoch has
-// been fenced since the records were appended.
+// syncAppends syncs the replica and returns its last record. It fails if a newer epoch has begun since the
+// records were appended.
 func (s *session) syncAppends() (uint64, error) {
 	tr := s.replica
 	tr.mu.Lock()

@@ -30,8 +30,9 @@ func violationf(format string, args ...any) error {
 type mutant string
 
 const (
-	noMutant              mutant = ""
-	controlMutant         mutant = "none" // no bug, but with the same random choices as a mutant run
+	noMutant mutant = ""
+	// injects no bug, but makes the same random choices as a run that injects one
+	controlMutant         mutant = "none"
 	mutantForgetsPromise  mutant = "no fencing promise"
 	acksWithoutQuorum     mutant = "acknowledged by one"
 	mutantSkipsSync       mutant = "skipped fsync"
@@ -158,7 +159,7 @@ func (n *simNode) kill() {
 	}
 	n.s.net.disconnect(func(c *simConn) bool { return c.fromNode == n.index || c.toNode == n.index })
 	n.tasks.Wait()
-	n.store.Close() // writes nothing, because the disk view is dead
+	n.store.Close() // writes nothing, because the killed process can no longer access the disk
 }
 
 func (n *simNode) fence(_ context.Context, _ bulkhead.TenantID, e bulkhead.Epoch) (bool, error) {
@@ -227,7 +228,8 @@ func (s *sim) finishFailover(t failoverResult) error {
 	if err != nil {
 		w.sock.Close()
 		if errors.Is(err, ErrBusy) {
-			return nil // already fenced: the Store holds the directory lock
+			// a newer epoch has already begun, so the Store holds the directory lock and no worker can start
+			return nil
 		}
 		return fmt.Errorf("epoch %d: worker cannot open the journal after failover: %w", t.epoch, err)
 	}
@@ -301,7 +303,8 @@ func (s *sim) runUntilIdleAndCheck() error {
 	}
 }
 
-// clearPromisedEpochs clears the promised epoch on all idle nodes, for the mutantForgetsPromise mutant.
+// clearPromisedEpochs injects the bug mutantForgetsPromise: it makes all idle nodes forget the newest epoch
+// that they accepted, so that they accept writes from old workers again.
 func (s *sim) clearPromisedEpochs() {
 	for _, n := range s.nodes {
 		if n.up && n.pendingFailovers == 0 && n.store.replicas[tenant] != nil {

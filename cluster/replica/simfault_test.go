@@ -191,7 +191,8 @@ func (s *sim) healAndCheckLiveness() error {
 	return fmt.Errorf("not served after everything was repaired: epoch %d%s", s.epoch, text)
 }
 
-// fullyReplicated reports whether the current owner has replicated all its records to all voters.
+// fullyReplicated reports whether the node that now runs the tenant has replicated all its records to all
+// voters.
 func (s *sim) fullyReplicated() bool {
 	for _, w := range s.workers {
 		if w.epoch != s.epoch {

@@ -15,18 +15,20 @@ import (
 
 // simWorker is a fake worker that writes numbered records on a simulated node.
 type simWorker struct {
-	n                     *simNode
-	epoch                 bulkhead.Epoch
-	writer                *journalWriter
-	sock                  *chunkSocket
-	updates               chan Replicas
-	mu                    sync.Mutex
-	quorumSeq             uint64            // highest sequence number that Replicate has acknowledged
-	checkedSeq            uint64            // highest sequence number that sim.checkAckedRecords has verified
-	writtenBySeq          map[uint64]record // records that this worker wrote, by sequence number
-	killed                bool
-	syncedSeq             uint64            // highest sequence number that has been added to sim.syncedByNode
-	ackSeqByTruncatedFile map[string]uint64 // for each truncated suffix, the record that must be acknowledged before the file is removed
+	n            *simNode
+	epoch        bulkhead.Epoch
+	writer       *journalWriter
+	sock         *chunkSocket
+	updates      chan Replicas
+	mu           sync.Mutex
+	quorumSeq    uint64            // highest sequence number that Replicate has acknowledged
+	checkedSeq   uint64            // highest sequence number that sim.checkAckedRecords has verified
+	writtenBySeq map[uint64]record // records that this worker wrote, by sequence number
+	killed       bool
+	syncedSeq    uint64 // highest sequence number that has been added to sim.syncedByNode
+	// for each file of records that were cut from a replica: the sequence number that must be acknowledged
+	// before the file is removed
+	ackSeqByTruncatedFile map[string]uint64
 }
 
 func (w *simWorker) kill() {
@@ -68,7 +70,8 @@ func (s *sim) write(w *simWorker, n int) error {
 	return nil
 }
 
-// checkAckedRecords records the newly acknowledged records and verifies that they conflict with no failover.
+// checkAckedRecords records the newly acknowledged records and verifies that no failover has dropped or
+// replaced them.
 func (s *sim) checkAckedRecords() error {
 	for _, w := range s.workers {
 		w.mu.Lock()
@@ -108,8 +111,9 @@ func (s *sim) checkAckedRecords() error {
 	return nil
 }
 
-// recoverTruncatedRecords handles the files in which truncated records (suffixes) are saved, as a real worker does:
-// it removes a suffix file once the record that accounts for it has been acknowledged.
+// recoverTruncatedRecords processes the files that hold records cut from the end of a replica, as a real
+// worker does: it writes a journal record that accounts for such a file, and removes the file once that record
+// has been acknowledged.
 func (s *sim) recoverTruncatedRecords(w *simWorker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -165,11 +169,12 @@ func readTruncatedRecords(dir Dir, name string) map[record]bool {
 	return all
 }
 
-// checkNoSyncedRecordLost verifies that every record synced on a surviving disk was acknowledged,
-// is in a journal, or is or was in a truncated suffix.
+// checkNoSyncedRecordLost verifies that every record synced on a surviving disk was acknowledged, is in a
+// journal, or is or was in a file that saves the records cut from the end of a replica.
 func (s *sim) checkNoSyncedRecordLost() error {
 	have := maps.Clone(s.recoveredRecords)
-	committedEpochs := map[bulkhead.Epoch]bool{} // epochs with an acknowledged record, which also commits the records they began with
+	// epochs with an acknowledged record; that record also commits the records inherited from earlier epochs
+	committedEpochs := map[bulkhead.Epoch]bool{}
 	for _, r := range s.ackedBySeq {
 		have[r], committedEpochs[r.epoch] = true, true
 	}

@@ -35,7 +35,8 @@ type preallocator struct {
 	closing     bool
 }
 
-// prepare starts to make a spare file of this size, unless one is ready or being made.
+// prepare starts to make a zero-filled file of this size for the next journal segment, unless one is ready or
+// being made.
 func (s *preallocator) prepare(size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +54,7 @@ func (s *preallocator) prepare(size int64) {
 	}()
 }
 
-// take returns a spare file of this size, and makes one if none is ready.
+// take returns a zero-filled file of this size for the next journal segment, and makes one if none is ready.
 func (s *preallocator) take(size int64) (*preallocatedFile, error) {
 	s.wait()
 	s.mu.Lock()
@@ -87,7 +88,8 @@ func (s *preallocator) wait() {
 	}
 }
 
-// Close waits for a running preparation. The prepared file stays on disk for later use.
+// Close waits for the background preallocation of a segment file, if one is running. The prepared file stays
+// on disk for later use.
 func (s *preallocator) Close() error {
 	s.mu.Lock()
 	s.closing = true
@@ -103,8 +105,8 @@ func (s *preallocator) Close() error {
 
 var errClosing = errors.New("replica is being closed")
 
-// reuseOrCreate reuses a spare file of this size or creates one. If the disk is full, it first
-// removes spare files of other sizes.
+// reuseOrCreate reuses a preallocated (spare) segment file of this size or creates one. If the disk is full,
+// it first removes spare files of other sizes.
 func (s *preallocator) reuseOrCreate(size int64) (*preallocatedFile, error) {
 	names, err := s.dir.List()
 	if err != nil {
@@ -188,7 +190,7 @@ func wrapLowSpace(err error) error {
 	return err
 }
 
-// checkOpen returns an error once Close was called, to stop a running preparation.
+// checkOpen returns an error once Close was called, to stop a running preallocation of a file.
 func (s *preallocator) checkOpen() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -156,13 +156,13 @@ func (st *Store) replicaFor(tenant bulkhead.TenantID) (*tenantReplica, error) {
 // LocalStatus is the state of this node's replica of one tenant's journal.
 type LocalStatus struct {
 	Tenant     bulkhead.TenantID
-	Promised   bulkhead.Epoch // older epochs are rejected
+	Promised   bulkhead.Epoch // newest epoch that the replica has accepted; it rejects older ones
 	Owned      bulkhead.Epoch // epoch of the local worker that writes the journal; 0 if there is none
 	Incomplete bool           // the replica lost records and does not count toward a quorum until it is repaired
 	Loaded     bool           // the replica is in use, so Epoch and Seq are set
 	Epoch      bulkhead.Epoch // epoch in which the last record was written
 	Seq        uint64         // sequence number of the last record
-	Err        error          // most recent problem: ErrPoisoned, ErrLowSpace, ErrDamaged or nil
+	Err        error          // most recent problem: ErrPoisoned (disk error), ErrLowSpace, ErrDamaged or nil
 }
 
 // LocalStatuses returns the state of all replicas used since startup, sorted by tenant. It never

@@ -21,11 +21,11 @@ const (
 	truncatedRecordsAccountingTimeout = 5 * time.Second
 )
 
-// saveTruncatedSuffix copies the encrypted records that t will remove from node's replica to a
-// file in dir. It returns the file's name, or "" if there are no such records. The records may be
-// the only evidence of provider calls that an earlier owner made, so the worker records their
-// usage and then removes the file. Damaged records are omitted. findPoint returns the replica's
-// last group end at or before a record, and fetch returns the groups after a point.
+// saveTruncatedSuffix copies the encrypted records that t will remove from node's replica to a file in dir. It
+// returns the file's name, or "" if there are no such records. The records may be the only evidence of
+// provider calls that the tenant's previous worker made, so the worker records their usage and then removes
+// the file. Damaged records are omitted. findPoint returns the replica's last group end at or before a record,
+// and fetch returns the groups after a point.
 func saveTruncatedSuffix(
 	dir Dir, node string, t truncation, findPoint func(uint64) (Point, error), fetch func(Point) (chunk, error),
 ) (name string, err error) {

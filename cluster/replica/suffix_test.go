@@ -6,9 +6,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// An isolated owner keeps writing while another node becomes the owner. When the old owner
-// returns, its unreplicated records reach the new owner's journal directory as a truncated
-// suffix, and its replica is truncated.
+// The node that runs the tenant is partitioned and keeps writing while another node takes over. When the old
+// node returns, its unreplicated records are saved to a file in the new node's journal directory and then cut
+// from its replica.
 func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *testing.T) {
 	r := newTestCluster(t, 3)
 	o, err := r.startOwner(0, OwnerConfig{})

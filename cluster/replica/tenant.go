@@ -19,7 +19,7 @@ type tenantReplica struct {
 	limiter byteLimiter // limits the rate at which other nodes write to this replica
 
 	mu               sync.Mutex // held during disk I/O, never during network I/O
-	promiseLoaded    bool       // the field promise has been read from disk
+	promiseLoaded    bool       // the replica's durable metadata (the field promise) has been read from disk
 	promise          epochPromise
 	fencedEpoch      bulkhead.Epoch        // workers of older epochs are known to have ended on this node
 	localWriterEpoch bulkhead.Epoch        // epoch of the local worker that writes the journal; 0 if the store may write it
@@ -34,10 +34,12 @@ type tenantReplica struct {
 
 	// ownerMu may be locked while mu is held, never the reverse. Replicate locks only ownerMu, so
 	// it can return while another goroutine holds mu and waits for StoreConfig.Fence.
-	ownerMu                sync.Mutex
-	owner                  *owner         // the running call of Replicate, if any
-	failoverCompletedEpoch bulkhead.Epoch // epoch whose failover has completed and for which Replicate may start; 0 after fencing
-	failoverPos            Position       // end of the journal when that failover completed
+	ownerMu sync.Mutex
+	// sender that replicates the journal from this node; nil if the tenant runs elsewhere
+	owner *owner
+	// epoch whose failover has completed and for which Replicate may start; 0 once a newer epoch has begun
+	failoverCompletedEpoch bulkhead.Epoch
+	failoverPos            Position // end of the journal when that failover completed
 }
 
 // loadPromiseOnce reads the replica's metadata (tr.promise) from disk on its first call. Like all methods in
@@ -68,8 +70,9 @@ func (tr *tenantReplica) poison(err error) error {
 	return tr.poisonErr
 }
 
-// recordError updates the replica's state according to err, which may be nil, and returns the
-// error to report. A disk error poisons the replica, and damage marks it as incomplete.
+// recordError updates the replica's state according to err, which may be nil, and returns the error to report.
+// A disk error disables the replica until a restart, and corrupt data excludes it from quorums until it is
+// repaired.
 func (tr *tenantReplica) recordError(err error) error {
 	switch {
 	case err == nil || tr.poisonErr != nil:
@@ -98,7 +101,7 @@ func (tr *tenantReplica) markIncomplete(err error) error {
 }
 
 // savePromise writes the replica's metadata p to disk and then stores it in tr.promise. If the disk is full,
-// the old promise stays in effect, because the file is replaced atomically.
+// the old metadata stays in effect, because the file is replaced atomically.
 func (tr *tenantReplica) savePromise(p epochPromise) error {
 	err := p.save(tr.store.metadataDir, tr.tenant)
 	if full := wrapLowSpace(err); errors.Is(full, ErrLowSpace) {
@@ -230,10 +233,11 @@ func (tr *tenantReplica) truncate(t truncation) error {
 		return fmt.Errorf("%w: replica begins after record %d", ErrPosition, pos.Base.Seq)
 	}
 
-	// An empty directory does not record where the replica begins, so after a crash the replica
-	// would appear never to have held the records before t.to, which it acknowledged. It must
-	// therefore be marked as incomplete first. Removing all records (t.removeAll) needs no mark: a replica
-	// that does not pass through t.to was not part of the quorum that allowed retention to advance that far.
+	// An empty directory does not record where the replica begins. If the truncation empties the replica, it
+	// would appear after a crash never to have held the earlier records, although it acknowledged them. It
+	// must therefore be marked as incomplete first. A full reset (t.removeAll) needs no such mark: it is used
+	// for a replica that lags behind the retention boundary, and no quorum for the records at that boundary
+	// included it.
 	becomesEmpty := !t.removeAll && t.to == pos.Base && t.to.Seq > 0
 	if becomesEmpty && !tr.promise.incomplete {
 		if err := tr.savePromise(tr.promise.withIncomplete()); err != nil {

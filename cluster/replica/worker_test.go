@@ -18,8 +18,8 @@ type record struct {
 	id    uint64
 }
 
-// journalWriter writes a journal in the worker's format, but without encryption. The ciphertext
-// of a group contains the IDs of its records.
+// journalWriter writes a journal in the worker's format, but without encryption. The ciphertext of a group (a
+// batch of records) contains the IDs of its records.
 type journalWriter struct {
 	journal       *journal
 	epoch         bulkhead.Epoch

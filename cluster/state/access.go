@@ -13,12 +13,16 @@ import (
 const (
 	dayMillis = 24 * 3600 * 1000 // length of a day in milliseconds
 
-	maxWrappedKeys              = 4096
-	maxCiphertextBytes          = 4 << 10        // maximum size of a wrapped key in bytes
-	maxWrappedKeyLifetimeMillis = 30 * dayMillis // maximum lifetime of a wrapped key in milliseconds
-	maxAccessGrantsPerTenant    = 1024           // maximum number of grants per tenant, including those that ended within a year
-	maxGrantLifetimeMillis      = 30 * dayMillis
-	grantRetention              = 365 * dayMillis // how long a grant is kept after it ends
+	maxWrappedKeys = 4096
+	// maximum size of an encrypted API key stored for one-time retrieval, in bytes
+	maxCiphertextBytes = 4 << 10
+	// how long an API key can be stored for one-time retrieval, in milliseconds
+	maxWrappedKeyLifetimeMillis = 30 * dayMillis
+	// maximum number of request log access grants per tenant, including those that ended within a year
+	maxAccessGrantsPerTenant = 1024
+	maxGrantLifetimeMillis   = 30 * dayMillis
+	// how long an access grant is kept after it ends, in milliseconds
+	grantRetention = 365 * dayMillis
 )
 
 // scopeLogs permits reading a tenant's request log. It is the only scope that an access grant can have.
@@ -80,7 +84,7 @@ func (t *tx) unwrapKey(cmd *command.UnwrapKey) ([]byte, error) {
 	return w.Sealed, nil
 }
 
-// deleteExpiredWrappedKeys deletes the wrapped keys that have expired.
+// deleteExpiredWrappedKeys deletes the API keys that were stored for one-time retrieval and have expired.
 func (t *tx) deleteExpiredWrappedKeys() {
 	t.wrappedKeys.scan("", func(id string, w *command.CreateWrappedKey) bool {
 		if w.ExpiresAt <= t.nowMillis {
@@ -149,7 +153,7 @@ func (t *tx) revokeAccess(cmd *command.RevokeAccess) error {
 	return nil
 }
 
-// deleteOldGrants deletes the tenant's grants that ended more than a year ago.
+// deleteOldGrants deletes the tenant's request log access grants that ended more than a year ago.
 func (t *tx) deleteOldGrants(tenant bulkhead.TenantID) {
 	t.grants.scanPrefix(grantKey(tenant, ""), func(key string, g *command.AccessGrant) bool {
 		if g.ExpiresAt+grantRetention <= t.nowMillis {
@@ -159,8 +163,8 @@ func (t *tx) deleteOldGrants(tenant bulkhead.TenantID) {
 	})
 }
 
-// WrappedKey returns the wrapped key with the given ID, even if it has expired. It reports false if
-// there is none or if it has already been read.
+// WrappedKey returns the encrypted API key that is stored for one-time retrieval under the given ID, even if
+// it has expired. It reports false if there is none or if it has already been read.
 func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
 	w, ok := v.wrappedKeys.get(id)
 	if !ok {
@@ -169,8 +173,8 @@ func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
 	return *w, true
 }
 
-// Grants returns the grants of a tenant, sorted by ID. Grants that ended within the
-// last year are included.
+// Grants returns the temporary permissions (grants) to read a tenant's request log, sorted by ID. Grants that
+// ended within the last year are included.
 func (v *View) Grants(tenant bulkhead.TenantID) []command.AccessGrant {
 	return values(v.grants, grantKey(tenant, ""))
 }

@@ -35,8 +35,8 @@ func TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment(t *testing.T) {
 	fx.mustReject("tenant_not_found", &command.SetAlerts{Alerts: []command.Alert{{Tenant: "nobody", ID: "a1", Rule: "spike", ExpiresAt: 1}}})
 }
 
-// TestOldAlertsArePruned checks that alerts are deleted after 40 days, digests when they expire, the
-// oldest alerts when there are too many, and all alerts together with their tenant.
+// TestOldAlertsArePruned checks that alerts are deleted after 40 days, daily usage reports (digests) when they
+// expire, the oldest alerts when there are too many, and all alerts together with their tenant.
 func TestOldAlertsArePruned(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))

@@ -28,7 +28,8 @@ type tx struct {
 	nowMillis           int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
 	change              commandChanges
 	resultSecretsTenant bulkhead.TenantID // tenant whose secrets are in the command's result, if any
-	// (*cachedResult).decode; a direct call would form an initialization cycle with commands
+	// set to (*cachedResult).decode; calling that directly would form an initialization cycle with the table
+	// commands
 	decodeResult func(*cachedResult) (any, error)
 }
 
@@ -79,7 +80,7 @@ func (v *View) beginTx(index uint64, env Envelope) *tx {
 // execute applies the command, or returns its cached result if it was applied before.
 func (t *tx) execute(env Envelope) (any, error) {
 	if env.Command == nil {
-		return nil, nil // a skippable command of a newer build
+		return nil, nil // the command comes from a newer build and is marked as safe to skip
 	}
 	row := commandDefFor(env.Command)
 	if row == nil {

@@ -55,7 +55,7 @@ var (
 type Envelope struct {
 	ID      string          // idempotency key: a repeated ID is applied only once
 	At      time.Time       // the proposer's time in UTC with millisecond precision; the state machine's only clock
-	Command command.Command // nil for a skippable command of a newer build
+	Command command.Command // nil if the command comes from a newer build and is marked as safe to skip
 	Sum     [32]byte        // SHA-256 of type, version and body, to detect reuse of an ID; zero for CommitReceipts
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// beginEpoch returns a command that begins an epoch of acme on node n1.
+// beginEpoch returns a command that registers a new worker of the tenant acme on node n1, which increments the
+// tenant's epoch (fencing token).
 func beginEpoch() *command.BeginEpoch {
 	return &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)}
 }
@@ -132,7 +133,7 @@ func TestOnlyRestoreOfOlderStateCountsAsRollback(t *testing.T) {
 			t.Errorf("RestoreCount() = %d, want %d", got, want)
 		}
 	}
-	put(snapshotOf(t, fx.state), 0) // the current state
+	put(snapshotOf(t, fx.state), 0) // restoring the current state is not a rollback
 	put(older, 1)
 	put(older, 2)
 	if restoredCopy(t, fx.state).View().RestoreCount() != 0 {

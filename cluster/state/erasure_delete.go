@@ -8,9 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// deleteErasedTenant deletes a tenant's data from the state, except its usage totals, its ledger
-// position and its audit log. Its keys stay without their hashes, because bills and logs refer to
-// them.
+// deleteErasedTenant deletes a tenant's data from the state, except its usage totals, the position up to which
+// its usage is committed and its audit log. Its keys stay without their hashes, because bills and logs refer
+// to them.
 func (t *tx) deleteErasedTenant(id bulkhead.TenantID) error {
 	t.objects.scan("", func(key string, o *object) bool {
 		if tenantOf(o.Object.Ref) == id {
@@ -41,8 +41,8 @@ func (t *tx) deleteErasedTenant(id bulkhead.TenantID) error {
 	return t.redactCachedResults(id)
 }
 
-// redactCachedResults removes a tenant's key hashes, wrapped keys and sealed data key from the
-// cached command results. The cache entries stay, so that a retried command is still not applied
+// redactCachedResults removes a tenant's secrets (API key hashes, encrypted API keys and its encrypted data
+// key) from the cached command results. The cache entries stay, so that a retried command is still not applied
 // again.
 func (t *tx) redactCachedResults(id bulkhead.TenantID) error {
 	var err error

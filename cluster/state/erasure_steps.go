@@ -157,7 +157,8 @@ func (t *tx) recordDestroyedKeys(e *command.Erasure) {
 	e.ShareID, e.DataKeySHA = rec.ShareID, sum[:]
 }
 
-// recordProgress copies the command's report about the current step into e.
+// recordProgress copies what the command reports about the erasure's current step, such as a node's
+// confirmation, into the erasure e.
 func (t *tx) recordProgress(e *command.Erasure, cmd *command.AdvanceErasure) error {
 	switch {
 	case len(cmd.Waiting) > audit.MaxText:

@@ -136,7 +136,8 @@ func (fx *fixture) checkErased(t *testing.T) {
 		t.Error("a wrapped key still exists")
 	}
 	book, meta, _ := fx.state.View().Object(priceBookObject("").Ref)
-	if len(book.Spec.(*manifest.PriceBook).Prices) != 2 || meta.Generation != 1 { // the price book belongs to the platform
+	// the price book belongs to the platform, so the erasure must not change it
+	if len(book.Spec.(*manifest.PriceBook).Prices) != 2 || meta.Generation != 1 {
 		t.Errorf("price book: %+v, %+v", book.Spec.(*manifest.PriceBook), meta)
 	}
 	if problems := manifest.Check(fx.state.View().AllObjects()); len(problems) != 0 {

@@ -247,7 +247,8 @@ func beginErasure(tenant string) *command.BeginErasure {
 	return &command.BeginErasure{ID: "e-" + tenant, Tenant: bulkhead.TenantID(tenant), Reason: "the team left", By: "admin@bank.example"}
 }
 
-// fakeWorker signs batches of receipts for one epoch, as a tenant's worker does.
+// fakeWorker signs batches of receipts (usage records) as a tenant's worker process does during one epoch,
+// which is one run of the worker.
 type fakeWorker struct {
 	fx         *fixture
 	tenant     bulkhead.TenantID
@@ -258,7 +259,8 @@ type fakeWorker struct {
 	tree       receipt.Frontier
 }
 
-// newFakeWorker begins an epoch of a tenant on node n1 and returns a worker that continues its ledger.
+// newFakeWorker registers a new worker for the tenant on node n1. The returned fake worker continues after the
+// usage that the tenant has already committed.
 func newFakeWorker(fx *fixture, tenant, key string) *fakeWorker {
 	return newFakeWorkerOn(fx, "n1", tenant, key)
 }
@@ -299,8 +301,8 @@ func (w *fakeWorker) nextReceipt(edit ...func(*receipt.Receipt)) receipt.Receipt
 	return r
 }
 
-// signBatch returns a signed batch that covers the records from the end of the ledger to the worker's latest
-// sequence number. The edits are applied before signing.
+// signBatch returns a signed batch that covers the records from the last one committed for billing to the
+// worker's latest sequence number. The edits are applied before signing.
 func (w *fakeWorker) signBatch(receipts []receipt.Receipt, edit ...func(*receipt.Batch)) *command.CommitReceipts {
 	w.fx.t.Helper()
 	t, _ := w.fx.state.View().Tenant(w.tenant)
@@ -332,7 +334,8 @@ func (w *fakeWorker) commit(receipts ...receipt.Receipt) CommitResult {
 	return r
 }
 
-// beginEpoch gives the worker a signing key derived from seed and returns the command that begins its epoch.
+// beginEpoch gives the worker a signing key derived from seed and returns the command that registers it as the
+// tenant's current worker.
 func (w *fakeWorker) beginEpoch(seed byte) *command.BeginEpoch {
 	var s [ed25519.SeedSize]byte
 	s[0] = seed

@@ -15,8 +15,8 @@ const (
 	maxTextLen = 256 // maximum length of a key's owner, label and similar fields
 	maxIDLen   = 64  // maximum length of a key ID
 
-	// maxImportedKeyLifetimeMillis is the maximum lifetime of an imported key in milliseconds. The extra hour
-	// allows for a proposer whose clock is ahead.
+	// maxImportedKeyLifetimeMillis is the maximum lifetime of an API key imported from another gateway, in
+	// milliseconds. The extra hour allows for a proposer whose clock is ahead.
 	maxImportedKeyLifetimeMillis = 90*dayMillis + dayMillis/24
 )
 

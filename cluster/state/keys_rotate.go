@@ -9,7 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const maxPersonalKeyLifetimeMillis = 30 * dayMillis // maximum lifetime of a personal key in milliseconds
+// maximum lifetime of an API key that belongs to a user, in milliseconds
+const maxPersonalKeyLifetimeMillis = 30 * dayMillis
 
 // keyStats holds the usage statistics of one key, derived from its receipts.
 type keyStats struct {
@@ -92,8 +93,8 @@ func (t *tx) checkPersonalKey(k *command.Key) error {
 	return nil
 }
 
-// addKeyStats adds s to the statistics of its key in uses and returns the updated tree. The time of
-// the last use is capped at the command's time, in case the worker's clock is ahead.
+// addKeyStats adds the usage sum s to the statistics of the API key that s names, and returns the updated tree
+// uses. The time of the last use is capped at the command's time, in case the worker's clock is ahead.
 func (t *tx) addKeyStats(uses tree[*keyStats], s *receipt.Sum) tree[*keyStats] {
 	u, ok := uses.get(s.Key)
 	if !ok {

@@ -111,7 +111,7 @@ func TestOnlyAssignedNodeCanStartTenantWorkerEpoch(t *testing.T) {
 }
 
 // TestNewEpochExceedsHighestEpochKnownToReplicas covers the case after restoring an older snapshot, when the
-// replicas have promised epochs that the state has no record of.
+// replicas have already seen worker epochs (fencing tokens) that the state has no record of.
 func TestNewEpochExceedsHighestEpochKnownToReplicas(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	epoch := &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32), After: 41}
@@ -139,7 +139,7 @@ func TestVotersChangeOneAtATime(t *testing.T) {
 	if a, _ := fx.state.View().Tenant("acme"); !slices.Equal(a.Learners, replicasOn(fx, "n2", "n3")) || !slices.Equal(a.Voters, one) {
 		t.Errorf("voters %v, learners %v", a.Voters, a.Learners)
 	}
-	// The tenant's owner changes the voters.
+	// The node that runs the tenant changes the voters.
 	fx.mustReject("replicas_conflict", set(nil, two, nil))
 	fx.mustReject("replicas_conflict", set(one, replicasOn(fx, "n1", "n2", "n3"), nil))
 	got := fx.mustApply(set(one, []command.Replica{two[1], two[0]}, replicasOn(fx, "n3"))).(Replicas)

@@ -16,8 +16,9 @@ const (
 	maxNodeResourceAmount = 1 << 60 // upper bound for memory in bytes and for CPU in thousandths of a core
 )
 
-// removedNode is a former member of the cluster. Incarnation keeps its old certificates invalid.
-// DiskID prevents its old disk, which may be missing records, from joining again.
+// removedNode is a former member of the cluster. Incarnation, the number of times that its ID has joined,
+// keeps its old certificates invalid. DiskID prevents its old disk, which may be missing records, from joining
+// again.
 type removedNode struct {
 	ID          string `json:"id"`
 	Incarnation uint64 `json:"incarnation"`
@@ -75,8 +76,8 @@ func newNode(n command.Node, now int64) command.Node {
 	return n
 }
 
-// startNode records a start of a member. A command with the same Boot repeats the same
-// start, so its Raft index is not checked again.
+// startNode records a start of a member. A command with the same boot ID (Boot) is a retry, so the check for a
+// rolled-back Raft log is not repeated.
 func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 	old, err := t.member(cmd.ID)
 	if err != nil {
@@ -114,8 +115,8 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 	return n, nil
 }
 
-// recordRaftIndexes records how much of the Raft log each member has stored. Only startNode uses
-// this, so NodesRev does not change.
+// recordRaftIndexes records how much of the Raft log each member has stored. Only startNode uses this, to
+// detect a rolled-back disk, so the revision of the node list (NodesRev) does not change.
 func (t *tx) recordRaftIndexes(cmd *command.RecordRaftIndexes) error {
 	var err error
 	marked := t.nodes

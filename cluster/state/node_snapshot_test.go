@@ -183,8 +183,9 @@ func drawSetReplicas(rt *rapid.T, fx *fixture, name string) command.Command {
 	return cmd
 }
 
-// TestRandomMembershipChangesKeepInvariants checks that voters change one at a time, tenants are assigned
-// only to members, membership changes leave tenant revisions alone, and incarnations are never reused.
+// TestRandomMembershipChangesKeepInvariants checks that voters change one at a time, tenants are assigned only
+// to members, membership changes leave tenant revisions alone, and a rejoining node never gets an incarnation
+// number (join count) that it had before.
 func TestRandomMembershipChangesKeepInvariants(t *testing.T) {
 	changes := 0
 	rapid.Check(t, func(rt *rapid.T) {
@@ -245,7 +246,8 @@ func checkInvariants(rt *rapid.T, before, after *View, cmd command.Command, resu
 	}
 }
 
-// checkAcceptedLoss checks that a command with AcceptLoss added no voter and removed only lost replicas.
+// checkAcceptedLoss checks that a forced change of a journal's voters (AcceptLoss) added no voter and removed
+// only lost replicas.
 func checkAcceptedLoss(rt *rapid.T, before *View, old, now []command.Replica) {
 	if countMissing(now, old) > 0 && len(old) > 0 {
 		rt.Fatalf("accepting a loss added a voter: %v to %v", old, now)

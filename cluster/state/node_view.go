@@ -16,8 +16,8 @@ func (v *View) Cluster() (Cluster, bool) {
 	return *v.cluster, true
 }
 
-// NodesRev returns the index of the last command that changed the cluster or a node, not counting
-// RecordRaftIndexes. Changes does not report such changes.
+// NodesRev returns the revision of the node list: the log index of the last command that changed the cluster
+// or a node, not counting RecordRaftIndexes. The method View.Changes does not report changes of nodes.
 func (v *View) NodesRev() uint64 { return v.nodesRev }
 
 // Nodes lists the members, sorted by ID.

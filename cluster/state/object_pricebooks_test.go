@@ -60,7 +60,8 @@ func TestTenantPriceHistoryIsBounded(t *testing.T) {
 	fx, _ := newLedgerFixture(t)
 	prices, wantChanges := testSize(100, 10_000), testSize(2, 13)
 	if testing.Short() {
-		// Start with histories that have room for only one more version of the smaller price book.
+		// Start with price histories that are so close to the size limit that only one more version of the
+		// smaller price book fits.
 		v := *fx.state.View()
 		order := make([]int, (maxPriceHistoryBytes-100_000)/8)
 		for _, tenant := range []bulkhead.TenantID{"acme", ""} {

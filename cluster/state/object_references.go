@@ -60,8 +60,9 @@ func (t *tx) missingReference(o *manifest.Object, cmd *command.Apply) string {
 			return "project " + quoteTruncated(o.Project)
 		}
 	case *manifest.Provider:
-		// The set of built-in adapters can grow, so this rule does not use the current list
-		// (manifest.LinkedIn). Providers of the other built-in adapters are checked before the proposal.
+		// The set of built-in adapters can grow, but replaying old commands must give the same result, so this
+		// rule does not use the current list (manifest.LinkedIn). Providers of the remaining built-in adapters
+		// are validated before the command is proposed.
 		plugin := manifest.Ref{Kind: manifest.KindPlugin, Name: s.Adapter}
 		alwaysBuiltIn := s.Adapter == "openai" || s.Adapter == "echo"
 		pluginMissing := s.Plugin && !has(plugin)

@@ -5,8 +5,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// rekeySecrets replaces sealed secrets with their resealed versions. A secret that has changed since the
-// proposer read it is left as it is.
+// rekeySecrets replaces stored secrets with versions that are encrypted with a new cluster key. A secret that
+// has changed since the command was prepared is left as it is.
 func (t *tx) rekeySecrets(cmd *command.Rekey) error {
 	now := map[string][]byte{}
 	for _, s := range cmd.Secrets {

@@ -19,7 +19,8 @@ type Offer = command.OfferSlices
 // on the node that runs its tenant. It is deleted when the tenant moves or the claim is changed or deleted.
 type Binding struct {
 	command.BindSlice
-	Generation uint64 `json:"generation"` // log index of the command that last changed the placement
+	// log index of the command that last changed which part of a GPU is allocated
+	Generation uint64 `json:"generation"`
 }
 
 // Offers returns the inventories that the nodes offer, sorted by node.
@@ -33,8 +34,8 @@ func (v *View) Bindings(id bulkhead.TenantID) []Binding {
 	return values(v.sliceBindings, bindingKey(id, ""))
 }
 
-// offerSlices replaces a node's offer. Existing bindings keep their placements, even those that are
-// no longer offered; the node reports the loss with BindSlice.
+// offerSlices replaces the list of GPUs that a node offers to tenants. Existing allocations (bindings) stay,
+// even on GPUs that are no longer offered; the node reports such a loss with BindSlice.
 func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	if _, err := t.member(cmd.Node); err != nil {
 		return err
@@ -46,8 +47,9 @@ func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	return nil
 }
 
-// bindSlice records the state and placement of a claim. An unchanged placement is not checked
-// again, so that a node can report it as lost.
+// bindSlice records the state of a tenant's request for a GPU slice (a claim) and the part of a GPU that it
+// got (its placement). An unchanged placement is not validated again, so that a node can report that its GPU
+// has disappeared.
 func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	if err := checkSliceBinding(cmd); err != nil {
 		return b, err
@@ -104,7 +106,8 @@ func claimRef(id bulkhead.TenantID, name string) manifest.Ref {
 	return manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: id, Name: name}
 }
 
-// bindingKey returns the tree key of a binding; bindings are sorted by tenant and claim.
+// bindingKey returns the tree key of a GPU slice allocation; allocations are sorted by tenant and by the name
+// of the request (claim).
 func bindingKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
 
 // samePlacement reports whether a and b are both nil or point to equal placements.
@@ -159,7 +162,8 @@ func (v *View) checkSliceBindings() error {
 	return err
 }
 
-// overlapsOtherBinding reports whether b shares part of a GPU with another binding on its node.
+// overlapsOtherBinding reports whether the GPU slice allocation b shares part of a GPU with another allocation
+// on its node.
 func (v *View) overlapsOtherBinding(b *Binding) bool {
 	if b.Placement == nil {
 		return false

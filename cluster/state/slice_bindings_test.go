@@ -60,7 +60,8 @@ func halfOfGPU(uuid string, start int) *gpu.SlicePlacement {
 	return &gpu.SlicePlacement{GPU: uuid, Profile: "3g.71gb", ID: 2, Start: start, Size: 4}
 }
 
-// bindClaim returns a command that binds a claim to placement p, or marks it as pending if p is nil.
+// bindClaim returns a command that allocates the part p of a GPU to a tenant's request (claim), or marks the
+// request as pending if p is nil.
 func bindClaim(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice {
 	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, ClaimGeneration: 1, Node: node, Placement: p, State: "bound"}
 	if p == nil {
@@ -69,7 +70,8 @@ func bindClaim(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindS
 	return cmd
 }
 
-// applySliceCommands applies the slice commands of the golden log. It requires acme to be assigned to n2.
+// applySliceCommands applies the commands about GPU slices that belong in the golden log, the recorded
+// commands that every later build must replay. The tenant acme must be assigned to the node n2.
 func (fx *fixture) applySliceCommands() {
 	fx.t.Helper()
 	fx.mustApply(offerGPUs("n2", testGPU("GPU-a"), testGPU("GPU-b")))
@@ -83,8 +85,8 @@ func (fx *fixture) applySliceCommands() {
 	fx.mustReject("not_assigned", bindClaim("acme", "c2", "n1", nil))
 }
 
-// newGPUFixture returns a fixture in which node n1 offers two GPUs. The tenant acme has the claims c1, c2 and
-// c3; globex has the claim c1 and the exclusive claim "only".
+// newGPUFixture returns a fixture in which node n1 offers two GPUs. The tenant acme has the GPU slice requests
+// (claims) c1, c2 and c3; globex has the claim c1 and the exclusive claim "only".
 func newGPUFixture(t testing.TB) *fixture {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
@@ -179,8 +181,8 @@ func TestGPUSliceIsAllocatedOnlyWhereItFits(t *testing.T) {
 	}
 }
 
-// TestGPUAllocationGenerationChangesOnlyWhenSliceMoves checks that a change of state keeps the generation,
-// because the node's driver rejects calls with an outdated generation.
+// TestGPUAllocationGenerationChangesOnlyWhenSliceMoves checks that an allocation keeps its generation number
+// when only its status changes, because the node's driver rejects calls with an outdated generation.
 func TestGPUAllocationGenerationChangesOnlyWhenSliceMoves(t *testing.T) {
 	fx := newGPUFixture(t)
 	first := fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))).(Binding)
@@ -283,7 +285,8 @@ func TestGPUSlicesNeverOverlap(t *testing.T) {
 	})
 }
 
-// drawSliceCommand draws a slice command. A BindSlice command gets the current generation of its claim.
+// drawSliceCommand generates a random command about GPU slices. A BindSlice command gets the current
+// generation of the slice request that it refers to.
 func drawSliceCommand(rt *rapid.T, fx *fixture) command.Command {
 	cmd := drawRawSliceCommand(rt)
 	if b, ok := cmd.(*command.BindSlice); ok {

@@ -10,13 +10,14 @@ import (
 )
 
 const (
-	maxGPUs         = 64 // maximum number of GPUs per node
-	maxSlicesPerGPU = 64 // maximum number of slices per GPU; also limits every number in its layout
+	maxGPUs = 64 // maximum number of GPUs per node
+	// maximum number of slices per GPU; also limits every other count and offset in the description of a GPU
+	maxSlicesPerGPU = 64
 )
 
-// checkSliceCapacity returns an error if the node does not offer the placement of b or has too few
-// resources left for it. These rules also apply when old logs are replayed, so they must never
-// change. For that reason they do not use package gpu, with which the nodes choose placements.
+// checkSliceCapacity returns an error if the node does not offer the part of a GPU that the allocation b
+// names, or has too few resources left for it. These rules also apply when old logs are replayed, so they must
+// never change. For that reason they do not use package gpu, with which the nodes choose placements.
 func (t *tx) checkSliceCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
 	others, left := t.otherBindingsOnNode(b), inv.Host
 	for _, o := range others {
@@ -49,8 +50,8 @@ func (t *tx) checkSliceCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu
 	return nil
 }
 
-// gpuFits reports whether the GPU can hold the placement p in addition to the other bindings on it
-// and the MIG instances that Bulkhead did not create.
+// gpuFits reports whether the GPU can hold the slice p in addition to the other allocated slices on it and the
+// MIG instances that Bulkhead did not create.
 func gpuFits(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
 	placement := make([]gpu.SlicePlacement, 0, len(others)+len(c.Instances))
 	for _, o := range others {
@@ -89,7 +90,7 @@ func findProfile(c *gpu.Device, id int) *gpu.Profile {
 	return &c.Profiles[i]
 }
 
-// otherBindingsOnNode returns the bindings other than b that have a placement on b's node.
+// otherBindingsOnNode returns the GPU slice allocations other than b that occupy part of a GPU on b's node.
 func (v *View) otherBindingsOnNode(b *Binding) (list []*Binding) {
 	v.sliceBindings.scan("", func(_ string, o *Binding) bool {
 		if o.Node == b.Node && o.Placement != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {

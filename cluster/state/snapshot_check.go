@@ -100,8 +100,8 @@ func (v *View) checkConsistency() error {
 	return err
 }
 
-// checkAuditCount returns an error if the number of the last audit line differs from the total size
-// of all logs.
+// checkAuditCount returns an error if the sequence number of the last audit record differs from the total
+// number of records in all audit logs.
 func (v *View) checkAuditCount() error {
 	var records uint64
 	v.auditLogs.scan("", func(_ string, l *audit.Log) bool { records += l.Size; return true })

@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// PreserveOnRestore copies from present the data that restoring the backup s must not roll back:
-// the cluster's members, the audit log, and the placement and data keys of the tenants' journals.
-// Call it before s has any readers. After an error, s is unchanged.
+// PreserveOnRestore copies, from the live state present into the backup s, the data that a restore must not
+// roll back: the cluster's members, the audit log, and the locations and encryption keys of the tenants'
+// journals. Call it before s has any readers. After an error, s is unchanged.
 //
 // If present does not continue the history of s, as on new machines, its nodes have none of the
 // journals. Only the members are then preserved, and every tenant starts a new journal.
@@ -48,8 +48,9 @@ func (s *State) PreserveOnRestore(present *View) error {
 	return nil
 }
 
-// resetAllJournals starts a new journal for every tenant of v. Each journal gets a generation number that the
-// nodes of present have not seen, so that they delete any data under the tenant's name.
+// resetAllJournals starts a new journal for every tenant of the restored state v. Each journal gets a
+// generation number that is new to the nodes of the live state present, so that they delete any data that they
+// hold under the tenant's name.
 func (v *View) resetAllJournals(present *View) {
 	v.tenants.scan("", func(id string, rec *tenant) bool {
 		if rec.Deleted {
@@ -77,8 +78,8 @@ func (v *View) unassignTenantsOfUnknownNodes() {
 	})
 }
 
-// preserveAudit replaces the audit log of v with that of present, because a restore must not remove
-// records.
+// preserveAudit replaces the audit log of the restored state v with that of the live state present, because a
+// restore must not remove audit records.
 func (v *View) preserveAudit(present *View) {
 	if present.auditRecords.lastLineNumber == 0 {
 		return
@@ -88,14 +89,15 @@ func (v *View) preserveAudit(present *View) {
 	v.clockMillis = max(v.clockMillis, present.clockMillis) // no record may be later than the clock
 }
 
-// preserveJournals copies the data key and placement of every tenant's journal from present, because
-// the journal's files still exist and no other key can decrypt them. Receipts that the restored
-// ledger lacks are committed again by the workers. A tenant that v does not have, or whose name
-// belongs to another tenant in v, is added without its API keys and other objects.
+// preserveJournals copies the encryption key and the location of every tenant's journal from the live state
+// present into the restored state v, because the journal's files still exist and no other key can decrypt
+// them. The workers later resubmit the usage that the restored state lacks. A tenant that v does not have, or
+// whose name belongs to another tenant in v, is added without its API keys and other objects.
 func (v *View) preserveJournals(present *View) (err error) {
 	present.tenants.scan("", func(id string, current *tenant) bool {
 		saved, exists := v.tenants.get(id)
-		sameTenant := exists && !saved.Deleted && saved.Slot == current.Slot // a slot is never reused, unlike a name
+		// Slot is a unique tenant number that is never reused, unlike a name
+		sameTenant := exists && !saved.Deleted && saved.Slot == current.Slot
 		logWasReset := sameTenant && current.Log != saved.Log
 		if len(current.DataKey) == 0 && !logWasReset {
 			return true

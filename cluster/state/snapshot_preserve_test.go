@@ -77,9 +77,9 @@ func TestRestoreKeepsDataKeysCreatedAfterBackup(t *testing.T) {
 	}
 }
 
-// TestRestoreDropsTenantsOfUnrelatedCluster restores the backup of a lost cluster on a new node that has
-// its own tenants. They cannot be kept, because their slot numbers, which determine their user IDs, belong
-// to other tenants in the backup.
+// TestRestoreDropsTenantsOfUnrelatedCluster restores the backup of a lost cluster on a new node that has its
+// own tenants. They cannot be kept, because the Unix user IDs of their workers (derived from Tenant.Slot)
+// belong to other tenants in the backup.
 func TestRestoreDropsTenantsOfUnrelatedCluster(t *testing.T) {
 	lost, fresh := newFixture(t), newFixture(t)
 	lost.mustApply(initCluster("n1"))
@@ -118,8 +118,8 @@ func TestRestoreKeepsNewTenantThatReusedErasedTenantsName(t *testing.T) {
 }
 
 // TestUsageCommitsContinueAfterTenantJournalIsDiscarded abandons a tenant's log, once with ResetLog and once
-// by restoring a backup on new machines. In both cases a worker with an empty journal continues the
-// committed ledger.
+// by restoring a backup on new machines. In both cases a worker with an empty journal can add usage to what
+// was committed before.
 func TestUsageCommitsContinueAfterTenantJournalIsDiscarded(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	fx.mustApply(appendAudit(audit.Platform))
@@ -213,7 +213,8 @@ func TestRestoreKeepsTenantJournalStartedAfterBackup(t *testing.T) {
 			t.Errorf("opened %v: %+v, want %+v", opened, rec, want)
 		}
 	}
-	// If an unrelated cluster has a tenant with the same name, the restored log gets an ID that is new to its disks.
+	// If an unrelated cluster has a tenant with the same name, the restored tenant's journal gets an ID that
+	// this cluster's disks have never seen.
 	other := newFixture(t)
 	other.mustApply(createTenant("acme"))
 	other.mustApply(&command.SetSuspended{Tenant: "acme", Suspended: true})

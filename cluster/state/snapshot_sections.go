@@ -13,9 +13,11 @@ import (
 
 // sectionDef describes one section of a snapshot.
 type sectionDef struct {
-	id       byte // first byte of the section; never reused, and never 0, so that zeroed bytes are invalid
-	name     string
-	minLevel uint32 // feature level; above level 1, an empty section is omitted so that older builds can read the snapshot
+	id   byte // first byte of the section; never reused, and never 0, so that zeroed bytes are invalid
+	name string
+	// cluster feature level that introduced the section; above level 1, an empty section is omitted so that
+	// older builds can read the snapshot
+	minLevel uint32
 	sectionCodec
 }
 

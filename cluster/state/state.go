@@ -18,10 +18,11 @@ type State struct {
 
 // View is the immutable state at one log index.
 type View struct {
-	appliedIndex    uint64 // Raft log index of the last applied command
-	clockMillis     int64  // highest timestamp of any command so far, Unix milliseconds
-	platformRev     uint64 // index of the last change of an object that belongs to no tenant
-	tenantSlotCount uint32 // number of Tenant.Slot values assigned so far, which is also the next value
+	appliedIndex uint64 // Raft log index of the last applied command
+	clockMillis  int64  // highest timestamp of any command so far, Unix milliseconds
+	platformRev  uint64 // log index of the last change of a manifest object that belongs to no tenant
+	// number of tenants ever created; the next tenant gets it as its unique number (Tenant.Slot)
+	tenantSlotCount uint32
 
 	objects tree[*object] // manifest objects, by refKey
 	// last generation of deleted price books, providers and hosted models, by refKey
@@ -34,7 +35,8 @@ type View struct {
 	usageArchives            tree[*command.ArchiveUsage]    // files of archived usage, by usageArchiveKey
 	receiptArchives          tree[*command.ArchiveReceipts] // files of archived receipts, by receiptArchiveKey
 	archivedTotals           tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
-	results                  resultCache                    // results of the latest commands
+	// results of the latest commands, so that a retried command is not applied twice
+	results resultCache
 
 	usageCorrections tree[*Correction]         // corrections of charges, by correctionKey
 	alerts           tree[*command.Alert]      // usage alerts, by alertKey
@@ -48,11 +50,12 @@ type View struct {
 	joinTokens    tree[*joinToken]    // by ID
 	tenantsByNode tree[bool]          // set of assignments, keyed by node ID and tenant ID joined with a NUL byte
 
-	auditRecords     auditRecords                    // recent audit records
-	auditLogs        tree[*audit.Log]                // size and last hash of each audit log, by name
-	auditCheckpoints tree[*command.Anchor]           // newest checkpoints, by log
-	keyStats         tree[*keyStats]                 // by key ID
-	wrappedKeys      tree[*command.CreateWrappedKey] // by ID
+	auditRecords     auditRecords          // recent audit records
+	auditLogs        tree[*audit.Log]      // size and last hash of each audit log, by name
+	auditCheckpoints tree[*command.Anchor] // newest signed checkpoint of each audit log, by log name
+	keyStats         tree[*keyStats]       // request count and time of last use of each API key, by key ID
+	// encrypted API keys that await their one-time retrieval, by ID
+	wrappedKeys tree[*command.CreateWrappedKey]
 	// access grants, keyed by tenant ID and grant ID joined with a NUL byte
 	grants        tree[*command.AccessGrant]
 	erasures      tree[*erasure]   // running and finished erasures of tenants' data, by erasureKey
@@ -85,22 +88,26 @@ type Tenant struct {
 	ID        bulkhead.TenantID
 	Spec      manifest.Tenant
 	Suspended bool
-	// the tenant's data is being erased: requests are rejected, and from StepShred on no worker runs
-	Erasing       bool
-	CreatedAt     int64          // Unix milliseconds
-	Rev           uint64         // index of the last command that affected the worker's configuration
-	Epoch         bulkhead.Epoch // fencing token that increases with each worker start; 0 if none has started
-	Node          string         // node that started the tenant's latest worker
-	Assigned      string         // node that may start the tenant's worker; empty if the tenant is unassigned
-	PublicKey     []byte         // Ed25519 key that verifies the receipts of the current worker
-	DataKey       []byte         // sealed with the cluster key and the key share; nil until it is created
-	ShareID       []byte         // SHA-256 of the key share that is needed to open DataKey
-	Slot          uint32         // small unique number, never reused; the worker's uid is a base plus Slot
-	LogGeneration uint32         // number of times the tenant's journal has been reset
-	AppliedSeq    uint64         // sequence number of the last committed journal record
-	TreeSize      uint64         // number of committed receipts
-	TreeRoot      []byte         // RFC 6962 root of the committed receipts; nil if there are none
-	Frontier      []byte         // encoded receipt.Frontier of the committed receipts; never empty
+	// the tenant's data is being erased: requests are rejected, and once its destruction begins (StepShred),
+	// no worker runs
+	Erasing   bool
+	CreatedAt int64          // Unix milliseconds
+	Rev       uint64         // index of the last command that affected the worker's configuration
+	Epoch     bulkhead.Epoch // fencing token that increases with each worker start; 0 if none has started
+	Node      string         // node that started the tenant's latest worker
+	Assigned  string         // node that may start the tenant's worker; empty if the tenant is unassigned
+	PublicKey []byte         // Ed25519 key that verifies the receipts of the current worker
+	// key that encrypts the tenant's data, itself encrypted with the cluster key and a per-tenant secret (the
+	// key share); nil until it is created
+	DataKey       []byte
+	ShareID       []byte // SHA-256 of the per-tenant secret, kept outside Raft, that is needed to decrypt DataKey
+	Slot          uint32 // small unique number, never reused; the worker's uid is a base plus Slot
+	LogGeneration uint32 // number of times the tenant's journal has been reset
+	AppliedSeq    uint64 // sequence number of the last journal record whose usage is committed for billing
+	TreeSize      uint64 // number of usage receipts that are committed for billing
+	TreeRoot      []byte // RFC 6962 root of the committed receipts; nil if there are none
+	// encoded right edge (receipt.Frontier) of the Merkle tree of the committed usage receipts; never empty
+	Frontier []byte
 
 	Voters   []command.Replica // journal replicas that count toward a majority, sorted by node
 	Learners []command.Replica // journal replicas that do not count toward a majority, sorted by node

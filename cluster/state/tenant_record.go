@@ -17,33 +17,36 @@ const (
 	maxEpochIncrease = 1 << 32 // largest jump of a tenant's epoch in one command, as needed after restoring an old backup
 )
 
-// tenant is the stored record of a tenant, separate from its manifest object. The record of a
-// deleted tenant is kept without its data key. Its last receipts can thus still be committed, and a
-// later tenant with the same name never reuses its epochs or its slot.
+// tenant is the stored record of a tenant, separate from its manifest object. The record of a deleted tenant
+// is kept without its data key. Its last usage records can thus still be billed, and a later tenant with the
+// same name never reuses its epochs (fencing tokens) or the Unix user ID of its worker.
 type tenant struct {
-	Deleted    bool           `json:"deleted,omitempty"`
-	Suspended  bool           `json:"suspended,omitempty"`
-	Erasing    bool           `json:"erasing,omitempty"`
-	Rev        uint64         `json:"rev"`
-	Slot       uint32         `json:"slot"`
-	Log        uint32         `json:"log,omitempty"` // see Tenant.LogGeneration
-	Epoch      bulkhead.Epoch `json:"epoch,omitempty"`
-	Node       string         `json:"node,omitempty"`
-	Assigned   string         `json:"assigned,omitempty"` // ID of a member, or empty
-	PublicKey  []byte         `json:"public_key,omitempty"`
-	DataKey    []byte         `json:"data_key,omitempty"`
-	ShareID    []byte         `json:"share_id,omitempty"` // set only together with DataKey
-	AppliedSeq uint64         `json:"applied_seq,omitempty"`
-	TreeSize   uint64         `json:"tree_size,omitempty"`
-	TreeRoot   []byte         `json:"tree_root,omitempty"`
-	Frontier   []byte         `json:"frontier"` // receipt.Frontier, encoded
+	Deleted   bool           `json:"deleted,omitempty"`
+	Suspended bool           `json:"suspended,omitempty"`
+	Erasing   bool           `json:"erasing,omitempty"`
+	Rev       uint64         `json:"rev"`
+	Slot      uint32         `json:"slot"`
+	Log       uint32         `json:"log,omitempty"` // number of times the tenant's journal has been reset
+	Epoch     bulkhead.Epoch `json:"epoch,omitempty"`
+	Node      string         `json:"node,omitempty"`
+	// ID of the node that may run the tenant; empty if there is none
+	Assigned  string `json:"assigned,omitempty"`
+	PublicKey []byte `json:"public_key,omitempty"`
+	DataKey   []byte `json:"data_key,omitempty"`
+	// SHA-256 of the secret needed to decrypt DataKey; set only together with it
+	ShareID    []byte `json:"share_id,omitempty"`
+	AppliedSeq uint64 `json:"applied_seq,omitempty"`
+	TreeSize   uint64 `json:"tree_size,omitempty"`
+	TreeRoot   []byte `json:"tree_root,omitempty"`
+	// encoded right edge (receipt.Frontier) of the Merkle tree of the tenant's usage receipts
+	Frontier []byte `json:"frontier"`
 
 	RowsDay int64 `json:"rows_day,omitempty"` // the latest day with new usage rows, in days since 1970
 	// number of usage rows created on RowsDay, including those over the daily limit
 	Rows       int      `json:"rows,omitempty"`
 	Currencies []string `json:"currencies,omitempty"`
 
-	Voters   []command.Replica `json:"voters,omitempty"` // sorted
+	Voters   []command.Replica `json:"voters,omitempty"` // voting replicas of the tenant's journal, sorted by node
 	Learners []command.Replica `json:"learners,omitempty"`
 }
 
@@ -53,9 +56,11 @@ func (t *tenant) clearPlacement() {
 	t.Voters, t.Learners = nil, nil
 }
 
-// createTenant creates a tenant's record with a new slot number and no committed usage. If a deleted tenant
-// had the same name, the epochs continue from its last one, which keeps its workers fenced, and its
-// usage is moved aside so that the new tenant is not charged for it.
+// createTenant creates the record of a new tenant, which has no usage yet. The tenant gets the next
+// Tenant.Slot, a unique number from which the Unix user ID of its worker process is derived. If a deleted
+// tenant had the same name, the new one continues that tenant's epoch (fencing token), so that the old workers
+// stay locked out. The deleted tenant's usage is then refiled under the name "(NAME)", so that the new tenant
+// is not charged for it.
 func (t *tx) createTenant(id bulkhead.TenantID) error {
 	frontier, err := new(receipt.Frontier).MarshalBinary()
 	if err != nil {
@@ -72,8 +77,8 @@ func (t *tx) createTenant(id bulkhead.TenantID) error {
 	return nil
 }
 
-// dropTenant marks the record as deleted and deletes the sealed data key. Without that
-// key the tenant's log can never be decrypted.
+// dropTenant marks the tenant's record as deleted and deletes the stored key that encrypts the tenant's data.
+// Without that key the tenant's journal can never be decrypted.
 func (t *tx) dropTenant(id bulkhead.TenantID) {
 	rec, _ := t.tenants.get(string(id))
 	next := *rec
@@ -98,7 +103,8 @@ func (t *tx) markTenantChanged(id bulkhead.TenantID) {
 	}
 }
 
-// bumpTenantRev raises the tenant's Rev after a change that affects its worker's configuration.
+// bumpTenantRev raises the tenant's configuration revision (Rev) after a change that affects its worker's
+// configuration.
 func (t *tx) bumpTenantRev(id bulkhead.TenantID) {
 	if rec, ok := t.tenants.get(string(id)); ok && rec.Rev != t.appliedIndex {
 		next := *rec
@@ -180,9 +186,9 @@ func (t *tx) beginEpoch(cmd *command.BeginEpoch) (epoch bulkhead.Epoch, err erro
 	return rec.Epoch, nil
 }
 
-// storeTenantKeepingRev stores a record without changing its Rev and keeps the index by node up to date. Use
-// it for changes that do not affect the worker's configuration, so that the worker is not asked to
-// reapply it.
+// storeTenantKeepingRev stores a tenant's record without changing its configuration revision (Rev) and keeps
+// the index of tenants by node up to date. Use it for changes that do not affect the worker's configuration,
+// so that the worker is not asked to reapply it.
 func (t *tx) storeTenantKeepingRev(id bulkhead.TenantID, rec *tenant) {
 	previous := ""
 	if old, ok := t.tenants.get(string(id)); ok {

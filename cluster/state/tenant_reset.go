@@ -6,7 +6,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// resetTenantJournal abandons the journal of a suspended tenant.
+// resetTenantJournal gives up the lost or damaged journal (write-ahead log) of a suspended tenant, so that the
+// tenant's next worker starts an empty one.
 func (t *tx) resetTenantJournal(cmd *command.ResetLog) error {
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err != nil {
@@ -43,9 +44,10 @@ func (v *View) startNewJournal(id bulkhead.TenantID, rec *tenant) {
 	}
 }
 
-// MissingReceiptRanges returns placeholder archive entries without files for a tenant's receipts
-// from leaf first up to size, one for each complete subtree. frontier is the tree's encoded
-// receipt.Frontier. It supplies the subtrees' roots if first is 0; otherwise the roots are zero.
+// MissingReceiptRanges returns placeholders for archive files that were never written. They cover the tenant's
+// usage receipts from index first up to size, with one placeholder for each complete subtree of the receipts'
+// Merkle tree. frontier is the tree's encoded right edge (receipt.Frontier). It supplies the subtrees' roots
+// if first is 0; otherwise the roots are zero.
 func MissingReceiptRanges(id bulkhead.TenantID, first, size uint64, frontier []byte) (gone []command.ArchiveReceipts) {
 	var roots []receipt.Hash
 	if f := new(receipt.Frontier); first == 0 && f.UnmarshalBinary(frontier) == nil {
@@ -62,8 +64,8 @@ func MissingReceiptRanges(id bulkhead.TenantID, first, size uint64, frontier []b
 	return gone
 }
 
-// LargestSubtree returns the size of the largest complete subtree that starts at leaf first and has
-// at most limit leaves.
+// LargestSubtree returns the size of the largest complete subtree of a Merkle tree that starts at leaf first
+// and has at most limit leaves.
 func LargestSubtree(first, limit uint64) uint64 {
 	n := uint64(1)
 	for 2*n <= limit && first%(2*n) == 0 {

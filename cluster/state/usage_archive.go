@@ -15,8 +15,8 @@ const (
 	monthLayout = "2006-01"
 	saltSize    = 32 // size of an archive file's salt in bytes
 
-	// maxArchivedSummaryRows is the maximum number of summary rows that archiving a month or erasing a
-	// tenant leaves in the state, because a compromised worker can invent model names.
+	// maxArchivedSummaryRows is the maximum number of rows of monthly usage totals that archiving a month or
+	// erasing a tenant leaves in the state, because a compromised worker can invent model names.
 	maxArchivedSummaryRows = 256
 
 	// number of months whose shared costs are kept; longer than it takes to issue any statement
@@ -30,8 +30,8 @@ func (v *View) UsageArchives(tenant bulkhead.TenantID) []command.ArchiveUsage {
 	return values(v.usageArchives, tenantPrefix(tenant))
 }
 
-// ArchivedTotals returns the totals that the state keeps for the rows in a month's archive file.
-// They have no project, key or client model, and are dated on the first day of the month.
+// ArchivedTotals returns the totals that the state keeps for the rows in a month's archive file. They are not
+// broken down by project, API key or requested model, and are dated on the first day of the month.
 func (v *View) ArchivedTotals(c *command.ArchiveUsage) []UsageRow {
 	var out []UsageRow
 	v.archivedTotals.scanPrefix(string(c.Tenant)+"\x00", func(key string, p packedTotals) bool {
@@ -63,10 +63,10 @@ func (v *View) UsageUntil(tenant bulkhead.TenantID, until string, fn func(row *U
 	return sum.Sum(nil)
 }
 
-// archiveUsage handles both proposals of command.ArchiveUsage. The first registers the tenant's
-// pending file and marks the rows in it. The second makes that file current and deletes the marked
-// rows. Their totals by cost center and provider stay in the state, because only those remain after
-// an erasure.
+// archiveUsage moves usage rows from the state to an archive file. It runs twice for each file. The first
+// command registers the file as pending and marks the rows that it contains. The second makes it the month's
+// current file and deletes the marked rows. Their totals by cost center and provider stay in the state,
+// because they must outlive an erasure of the tenant, which destroys the files.
 func (t *tx) archiveUsage(cmd *command.ArchiveUsage) error {
 	if err := checkUsageArchive(cmd); err != nil {
 		return err
@@ -116,7 +116,8 @@ func (t *tx) markArchivedRows(rows []*UsageRow) {
 	}
 }
 
-// deleteArchivedRows replaces the tenant's marked rows with their monthly totals.
+// deleteArchivedRows deletes the tenant's usage rows that have been copied to an archive file, and keeps only
+// their monthly totals.
 func (t *tx) deleteArchivedRows(cmd *command.ArchiveUsage) {
 	room := maxArchivedSummaryRows - len(t.ArchivedTotals(cmd))
 	t.UsageOf(cmd.Tenant, func(r UsageRow) bool {
@@ -128,9 +129,9 @@ func (t *tx) deleteArchivedRows(cmd *command.ArchiveUsage) {
 	})
 }
 
-// addToArchivedTotals adds r to the month's totals, which have no project, key or client model.
-// *room is the number of totals that may still be created. Once it is used up, r is added to the
-// total of the provider OtherName.
+// addToArchivedTotals adds the usage row r to the month's totals, which are not broken down by project, API
+// key or requested model. *room is the number of totals that may still be created. Once it is used up, r is
+// added to a catch-all total whose provider is OtherName.
 func (t *tx) addToArchivedTotals(r *UsageRow, month string, room *int) {
 	bare := &UsageRow{Tenant: r.Tenant, CostCenter: r.CostCenter, Hosting: r.Hosting, Dimensions: receipt.Dimensions{
 		Day: month + "-01", Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
@@ -237,8 +238,9 @@ func usageArchiveRecordKey(_ *View, c *command.ArchiveUsage) (string, error) {
 	return usageArchiveKey(c.Tenant, month), checkUsageArchive(c)
 }
 
-// pendingArchiveMarker replaces the month in the tree key of a tenant's pending archive file. It is also
-// the UsageRow.ArchiveMark of the rows in that file.
+// pendingArchiveMarker marks an archive file of usage that is registered but whose rows have not left the
+// state yet. It replaces the month in the tree key of that file, and it is the UsageRow.ArchiveMark of those
+// rows.
 const pendingArchiveMarker = "+"
 
 // usageArchiveKey returns the tree key of a month's archive file. Files are sorted by tenant and

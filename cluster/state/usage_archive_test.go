@@ -65,7 +65,8 @@ func TestArchivingUsageCountsEveryReceiptOnce(t *testing.T) {
 	w.commit(on("2023-10-31"))
 	fx.mustReject("usage_changed", c)
 	before, _ := archiveDays(fx, "acme", "2023-10-30")
-	fx.mustReject("usage_changed", before) // the file lacks rows that it would delete
+	// the file was prepared before the latest usage, so it lacks rows that would be deleted
+	fx.mustReject("usage_changed", before)
 	c, in = archiveMonth(fx, "acme", "2023-10")
 	fx.mustApply(c) // replaces the first file, as if that were lost, and includes the receipt committed since
 	if len(in) != 3 {
@@ -83,7 +84,7 @@ func TestArchivingUsageCountsEveryReceiptOnce(t *testing.T) {
 	}
 	w.commit(on("2023-10-31")) // arrives after the month is final, so it is archived with the next month
 	again, _ := archiveMonth(fx, "acme", "2023-10")
-	fx.mustReject("usage_changed", again) // it would replace the month's final file
+	fx.mustReject("usage_changed", again) // the month's archive file is final and cannot be replaced
 	if _, in := archiveMonth(fx, "acme", "2023-11"); len(in) != 2 || sumRows(in).Requests != 3 {
 		t.Errorf("November has %+v", in)
 	}
@@ -106,7 +107,8 @@ func TestMonthOfUsageIsArchivedInSuccessiveFiles(t *testing.T) {
 	}
 	fx.mustReject("usage_changed", first) // no rows remain up to that day
 	w.commit(w.nextReceipt(func(r *receipt.Receipt) { r.Day = "2023-11-10" }))
-	fx.mustReject("usage_changed", first) // the rows are identical, but the command would replace the file with the earlier rows
+	// the new rows equal the archived ones, but repeating the command would discard the file that holds those
+	fx.mustReject("usage_changed", first)
 	back, _ := archiveDays(fx, "acme", "2023-11-11")
 	fx.mustReject("usage_changed", back)
 	next, in := archiveDays(fx, "acme", "2023-11-14")

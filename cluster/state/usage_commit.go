@@ -19,10 +19,10 @@ type CommitResult struct {
 	TreeRoot   []byte // RFC 6962 root of the committed receipts; nil if there are none
 }
 
-// commitReceipts adds a batch of receipts to the tenant's ledger exactly once. The batch must be
-// signed with the key of the tenant's current epoch, start where the ledger ends, and produce the
-// Merkle root that it claims. A batch that is already committed changes nothing and returns the
-// ledger's position.
+// commitReceipts adds a batch of usage receipts to the tenant's ledger (its billed usage) exactly once. The
+// batch must be signed with the key of the tenant's current epoch, start where the ledger ends, and produce
+// the Merkle root that it claims. A batch that is already committed changes nothing and returns the ledger's
+// position.
 //
 // Workers are not trusted. The whole batch is rejected if it names another tenant's key, or a key
 // with the wrong project, environment or account.
@@ -68,7 +68,8 @@ func (t *tenant) ledgerPosition() CommitResult {
 	return CommitResult{AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: slices.Clone(t.TreeRoot)}
 }
 
-// extendLedger advances the ledger's position and Merkle tree to the end of the batch.
+// extendLedger records that the tenant's usage is committed up to the end of the batch, and adds the batch's
+// receipts to the tenant's Merkle tree.
 func (t *tenant) extendLedger(batch *receipt.Batch) error {
 	var f receipt.Frontier
 	if err := f.UnmarshalBinary(t.Frontier); err != nil {
@@ -138,8 +139,8 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	return nil
 }
 
-// findUsageRow returns the row with the same dimensions as row, from fresh or else from the state. It
-// returns nil if there is none.
+// findUsageRow returns the row with the same dimensions as row, from fresh (the rows that the current batch
+// has changed) or else from the state. It returns nil if there is none.
 func (t *tx) findUsageRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 	key := row.key()
 	if sum, ok := fresh.get(key); ok {
@@ -153,10 +154,12 @@ func (t *tx) findUsageRow(fresh tree[*UsageRow], row *UsageRow) *UsageRow {
 
 // These limits bound the memory that a compromised worker can consume on every node.
 const (
-	// maximum number of new usage rows per tenant and UTC day; further usage is merged under the model OtherName
+	// maximum number of new usage rows per tenant and UTC day; further usage is merged into catch-all rows
+	// whose model is OtherName
 	maxUsageRowsPerDay = 16384
 	maxCurrencies      = 16 // maximum number of currencies per tenant
-	// how many milliseconds back usage over the row limit can be dated; older usage gets that date
+	// maximum age, in milliseconds, of the date of usage that exceeds the daily limit of new rows; older dates
+	// are moved up to that age, so that invented dates cannot create unlimited rows
 	maxUsageAge = 62 * dayMillis
 )
 

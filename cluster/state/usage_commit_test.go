@@ -169,7 +169,8 @@ func TestInvalidReceiptBatchIsRejected(t *testing.T) {
 }
 
 // TestUsageOfUnknownKeyIsAttributedToTenant covers a key that was created after the backup that has been
-// restored. Its usage counts for the tenant, but without the names that the state cannot verify.
+// restored. Its usage counts for the tenant, but without a key, project or service account, which the state
+// cannot verify.
 func TestUsageOfUnknownKeyIsAttributedToTenant(t *testing.T) {
 	fx, w := newLedgerFixture(t)
 	w.commit(w.nextReceipt(), w.nextReceipt(func(r *receipt.Receipt) {

@@ -9,8 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// TestCorrectionsAreValidatedAndAnonymizedOnErasure also checks that a correction gets the tenant's cost
-// center and survives a snapshot.
+// TestCorrectionsAreValidatedAndAnonymizedOnErasure covers manual corrections of a tenant's charges. Besides
+// their validation and anonymization, it checks that a correction gets the tenant's cost center and survives a
+// snapshot.
 func TestCorrectionsAreValidatedAndAnonymizedOnErasure(t *testing.T) {
 	t.Parallel()
 	fx, _ := newLedgerFixture(t)
@@ -32,7 +33,8 @@ func TestCorrectionsAreValidatedAndAnonymizedOnErasure(t *testing.T) {
 		add, bound int64
 		fits       bool
 	}{{6, 10, true}, {5, 10, false}, {0, 10, false}, {-1, 10, false}, {4, 10, true}, {1, 10, false}, {1, 11, true}} {
-		// Concurrent corrections can exceed the bound together, which only the state machine can detect.
+		// Concurrent corrections can together exceed the limit on the corrected amount, which only the state
+		// machine can detect.
 		other := c
 		other.Kind = "unknown"
 		other.Amount, other.Bound = bulkhead.TotalOf(bulkhead.Money(step.add)), bulkhead.TotalOf(bulkhead.Money(step.bound))

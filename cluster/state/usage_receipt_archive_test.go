@@ -16,7 +16,9 @@ func archiveReceipts(tenant bulkhead.TenantID, first, count, seq uint64) *comman
 	}
 }
 
-// TestReceiptArchivesMustBeContiguousAndCommitted also checks that erasing a tenant deletes its archives.
+// TestReceiptArchivesMustBeContiguousAndCommitted checks that archive files must cover a tenant's usage
+// receipts without gaps and may contain only committed ones. It also checks that erasing a tenant deletes its
+// archives.
 func TestReceiptArchivesMustBeContiguousAndCommitted(t *testing.T) {
 	t.Parallel()
 	fx, w := newLedgerFixture(t)
@@ -45,8 +47,8 @@ func TestReceiptArchivesMustBeContiguousAndCommitted(t *testing.T) {
 	}
 }
 
-// TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited checks that a compromised worker cannot fill every
-// node with archive files of one receipt each, and that its tenant is reported.
+// TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited checks that a compromised worker cannot fill every node
+// with archive files of one receipt each, and that its tenant is reported as having reached the daily limit.
 func TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited(t *testing.T) {
 	t.Parallel()
 	fx, w := newLedgerFixture(t)

@@ -16,9 +16,11 @@ import (
 type UsageRow struct {
 	Tenant string // "(NAME)" if the tenant was deleted and its name reused
 	receipt.Dimensions
-	CostCenter  string // the paying cost center at the time of the commit
-	Tier        string // the tenant's tier at the time of the commit
-	Hosting     string // HostingOwn or HostingExternal; empty without a provider, or if it was deleted before the commit
+	CostCenter string // the paying cost center at the time of the commit
+	Tier       string // the tenant's tier at the time of the commit
+	// whether the model is self-hosted (HostingOwn) or at a vendor (HostingExternal); empty if the usage has
+	// no provider or the provider was deleted before the commit
+	Hosting     string
 	ArchiveMark string // "+" while the row is being moved to an archive file; later usage goes into another row
 	receipt.Totals
 }
@@ -62,7 +64,8 @@ func (r *UsageRow) pack() packedTotals {
 	return slices.Clone(appendTotals(room[:0], &r.Totals)) // an exact-size copy
 }
 
-// unpack sets r to the row that is packed under key, and returns r.
+// unpack sets r to the usage row whose dimensions are encoded in the tree key and whose totals are encoded in
+// p. It returns r.
 func (r *UsageRow) unpack(key string, p packedTotals) *UsageRow {
 	*r = UsageRow{}
 	if err := parseTotals(p, &r.Totals); err != nil {

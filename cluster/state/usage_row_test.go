@@ -158,7 +158,8 @@ func TestCompromisedWorkerCannotCreateUnboundedRows(t *testing.T) {
 	}
 }
 
-// TestUsageRowTakesAtMost300Bytes also logs the memory that an idle tenant takes.
+// TestUsageRowTakesAtMost300Bytes measures the memory that one row of usage totals takes in the state. For
+// information, it also logs the memory that an idle tenant takes.
 func TestUsageRowTakesAtMost300Bytes(t *testing.T) {
 	n, tenants := testSize(5000, 20_000), testSize(50, 1000)
 	heap := func() int {

@@ -17,11 +17,11 @@ type changeFeed struct {
 	droppedUpToIndex uint64                // changes up to this index are no longer stored
 }
 
-// commandChanges lists the keys and tenants that one command changed.
+// commandChanges lists the API keys and tenants that one Raft command changed.
 type commandChanges struct {
 	keys            []bulkhead.KeyID
 	tenants         []bulkhead.TenantID
-	platformChanged bool // an object without a tenant changed, which raises every tenant's Rev
+	platformChanged bool // an object without a tenant changed, which raises every tenant's configuration revision
 }
 
 func (f changeFeed) add(index uint64, c *commandChanges) changeFeed {
@@ -61,9 +61,9 @@ func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bu
 // may have decreased.
 func (v *View) RestoreCount() uint64 { return v.rollbackCount }
 
-// changeFeedStartAfterRestore returns the log index up to which the change feed has no entries after v was
-// restored in place of old. It is above every earlier index, so that readers of old reread everything. If
-// old was empty, it is the index of v.
+// changeFeedStartAfterRestore returns the log index up to which the list of recent changes (the change feed)
+// counts as lost when the restored view v replaces old. The index is above every index that a reader of old
+// can have seen, so that such readers reread the whole state. If old was empty, it is the index of v.
 func (v *View) changeFeedStartAfterRestore(old *View) uint64 {
 	if old.appliedIndex == 0 {
 		return v.appliedIndex

@@ -64,7 +64,8 @@ func TestDataWrittenBeforeCloseIsDelivered(t *testing.T) {
 	data := bytes.Repeat([]byte("0123456789abcdef"), streamWindowBytes/16)
 	given := make(chan struct{})
 	b.HandleStream("give", func(_ context.Context, _ string, c net.Conn) {
-		_, _ = c.Write(data[1:]) // the status byte has already used one byte of the window
+		// the stream's initial status byte has already used one byte of the flow-control window
+		_, _ = c.Write(data[1:])
 		_ = c.Close()
 		close(given)
 	})

@@ -208,8 +208,9 @@ func (t *Transport) deliver(c *conn) error {
 	}
 }
 
-// admit registers the connection of an authenticated peer, confirms the admission to the peer and
-// delivers the connection to its port. It calls clearPending once the peer is admitted.
+// admit registers the connection of an authenticated peer, confirms the admission to the peer and delivers the
+// connection to its port. Once the peer is admitted it calls clearPending, which takes the connection off the
+// list of unauthenticated ones.
 func (t *Transport) admit(c *conn, clearPending func()) error {
 	if err := t.register(c); err != nil {
 		return err

@@ -29,7 +29,8 @@ type JoinRequest struct {
 	Proof   []byte          `json:"proof"`             // proof that the node holds the token; see ca.Token.Prove
 	Payload json.RawMessage `json:"payload,omitempty"` // any JSON that the joining node and the JoinHandler agree on
 
-	Exporter []byte `json:"-"` // keying material of this connection, computed on this side
+	// TLS keying material that this side exported from the connection; Proof is bound to it
+	Exporter []byte `json:"-"`
 	Remote   string `json:"-"` // address of the joining node
 }
 
@@ -107,7 +108,7 @@ func (t *Transport) decideJoin(req JoinRequest) (reply joinReply) {
 	if err != nil {
 		t.cfg.Log.Warn("join refused", zap.String("node", req.Node), zap.String("from", req.Remote), zap.Error(err))
 		reply.Error = ToWire(err)
-		reply.Error.Detail = "" // The client is not authenticated.
+		reply.Error.Detail = "" // The client is not authenticated, so it gets no internal details.
 		return reply
 	}
 	reply.Response = &response

@@ -100,7 +100,9 @@ func (t *Transport) acceptLoop() error {
 // serveConn completes the handshake of an accepted connection and passes the connection on.
 func (t *Transport) serveConn(raw net.Conn) {
 	entry := t.pending.add(raw)
-	clearPending := func() { t.pending.remove(entry) } // After this call, the connection cannot be evicted.
+	// After this call, the connection no longer counts as unauthenticated and is not closed to make room for
+	// others.
+	clearPending := func() { t.pending.remove(entry) }
 	defer clearPending()
 	if t.ctx.Err() != nil {
 		_ = raw.Close()
