@@ -10,19 +10,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// attemptStatus classifies the result of one attempt to apply a command.
-type attemptStatus int
+// proposalAttemptStatus classifies the result of one attempt to apply a command.
+type proposalAttemptStatus int
 
 const (
-	statusUnknown    attemptStatus = iota // the command may have been applied, or may still be applied
-	statusNotApplied                      // the command was not and will not be applied
-	statusRejected                        // the state machine rejected the command
-	statusApplied                         // the state machine applied the command
+	statusUnknown    proposalAttemptStatus = iota // the command may have been applied, or may still be applied
+	statusNotApplied                              // the command was not and will not be applied
+	statusRejected                                // the state machine rejected the command
+	statusApplied                                 // the state machine applied the command
 )
 
-// attemptOutcome is the result of one attempt to apply a command.
-type attemptOutcome struct {
-	status   attemptStatus
+// proposalAttemptOutcome is the result of one attempt to apply a command.
+type proposalAttemptOutcome struct {
+	status   proposalAttemptStatus
 	logIndex uint64 // log index of the command, if it was applied or rejected
 	result   any
 	err      error // nil only if the command was applied
@@ -31,14 +31,14 @@ type attemptOutcome struct {
 
 // applyAsLeader appends the command to the log of this node, which must be the leader, and waits until
 // the state machine has applied it.
-func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byte) attemptOutcome {
+func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byte) proposalAttemptOutcome {
 	if err := n.stopReason(); err != nil {
-		return attemptOutcome{status: statusNotApplied, err: err}
+		return proposalAttemptOutcome{status: statusNotApplied, err: err}
 	}
 	if !n.restoreMu.TryRLock() {
-		return attemptOutcome{status: statusNotApplied, err: errors.New("a snapshot is being restored")}
+		return proposalAttemptOutcome{status: statusNotApplied, err: errors.New("a snapshot is being restored")}
 	}
-	result := make(chan attemptOutcome, 1)
+	result := make(chan proposalAttemptOutcome, 1)
 	begun := n.spawn(func() {
 		f := n.raft.Apply(raw, raftTimeout(ctx))
 		n.restoreMu.RUnlock()
@@ -46,28 +46,28 @@ func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byt
 	})
 	if !begun {
 		n.restoreMu.RUnlock()
-		return attemptOutcome{status: statusNotApplied, err: errClosed}
+		return proposalAttemptOutcome{status: statusNotApplied, err: errClosed}
 	}
 	select {
 	case o := <-result:
 		if o.status == statusApplied {
-			n.announceCommit(ctx, cmd)
+			n.notifyFollowersOfCommit(ctx, cmd)
 		}
 		return o
 	case <-n.failedCh: // raft may never respond
-		return attemptOutcome{status: statusUnknown, err: errStopped}
+		return proposalAttemptOutcome{status: statusUnknown, err: errStopped}
 	case <-ctx.Done():
-		return attemptOutcome{status: statusUnknown, err: ctx.Err()}
+		return proposalAttemptOutcome{status: statusUnknown, err: ctx.Err()}
 	}
 }
 
-// announceCommit lets the other members learn promptly that cmd is committed, by appending a no-op
+// notifyFollowersOfCommit lets the other members learn promptly that cmd is committed, by appending a no-op
 // entry. Otherwise they would learn it only from the next entry or after two commit timeouts, which
 // would delay a follower that forwarded the command.
 //
 // After a key revocation it waits until the no-op entry is committed, so that the key stays revoked
 // even on a node that later restarts without a quorum. A failure does not undo the command.
-func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
+func (n *Node) notifyFollowersOfCommit(ctx context.Context, cmd command.Command) {
 	_, isReceipts := cmd.(*command.CommitReceipts) // usage commits are frequent, and followers can learn of them later
 	if isReceipts || n.countOtherVoters() == 0 {
 		return
@@ -77,17 +77,17 @@ func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
 		return
 	}
 	select {
-	case n.commitAnnounceRequests <- struct{}{}:
+	case n.noopEntryRequests <- struct{}{}:
 	default:
 	}
 }
 
-// announceCommitLoop appends a no-op Raft entry whenever announceCommit has asked for one. Requests that
+// notifyFollowersOfCommitLoop appends a no-op Raft entry whenever notifyFollowersOfCommit has asked for one. Requests that
 // arrive close together share one entry.
-func (n *Node) announceCommitLoop() {
+func (n *Node) notifyFollowersOfCommitLoop() {
 	for {
 		select {
-		case <-n.commitAnnounceRequests:
+		case <-n.noopEntryRequests:
 			_ = n.callRaft(context.Background(), "announce commit", func() error { return n.raft.Barrier(time.Second).Error() })
 		case <-n.done:
 			return
@@ -96,22 +96,22 @@ func (n *Node) announceCommitLoop() {
 }
 
 // outcomeOf waits for raft's future and converts its result to an outcome.
-func (n *Node) outcomeOf(f raft.ApplyFuture) attemptOutcome {
+func (n *Node) outcomeOf(f raft.ApplyFuture) proposalAttemptOutcome {
 	err := f.Error()
 	switch {
 	case raftCallHadNoEffect(err):
-		return attemptOutcome{status: statusNotApplied, err: err}
+		return proposalAttemptOutcome{status: statusNotApplied, err: err}
 	case err != nil:
-		return attemptOutcome{status: statusUnknown, err: err}
+		return proposalAttemptOutcome{status: statusUnknown, err: err}
 	}
 	switch r, ok := f.Response().(applyResult); {
 	case !ok:
-		return attemptOutcome{status: statusUnknown, err: fmt.Errorf("unexpected result of type %T", f.Response())}
+		return proposalAttemptOutcome{status: statusUnknown, err: fmt.Errorf("unexpected result of type %T", f.Response())}
 	case errors.Is(r.err, errStopped):
-		return attemptOutcome{status: statusUnknown, err: r.err}
+		return proposalAttemptOutcome{status: statusUnknown, err: r.err}
 	case r.err != nil:
-		return attemptOutcome{status: statusRejected, logIndex: f.Index(), err: r.err}
+		return proposalAttemptOutcome{status: statusRejected, logIndex: f.Index(), err: r.err}
 	default:
-		return attemptOutcome{status: statusApplied, logIndex: f.Index(), result: r.result}
+		return proposalAttemptOutcome{status: statusApplied, logIndex: f.Index(), result: r.result}
 	}
 }

@@ -95,7 +95,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return SnapshotError(err)
 	}
-	if err := n.checkSnapshotOrigin(saved); err != nil {
+	if err := n.checkSnapshotClusterID(saved); err != nil {
 		return err
 	}
 	n.restoreMu.Lock()
@@ -139,9 +139,9 @@ func writeState(f *os.File, v *state.View) (size int64, err error) {
 	return size, nil
 }
 
-// checkSnapshotOrigin rejects a snapshot of another cluster if this cluster has tenants. A cluster
+// checkSnapshotClusterID rejects a snapshot of another cluster if this cluster has tenants. A cluster
 // without tenants accepts any snapshot, which is how a lost cluster is rebuilt.
-func (n *Node) checkSnapshotOrigin(saved *state.State) error {
+func (n *Node) checkSnapshotClusterID(saved *state.State) error {
 	view := n.State().View()
 	mine, ok := view.Cluster()
 	c, _ := saved.View().Cluster()

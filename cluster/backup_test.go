@@ -77,7 +77,7 @@ func TestSnapshotCorruptionIsDetectedAtAnyOffset(t *testing.T) {
 	}
 }
 
-func TestRestoreRollsBackAndAcceptsNewCommands(t *testing.T) {
+func TestRestoringSnapshotRollsBackStateAndAcceptsNewCommands(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	propose(t, n, createAcmeTenant())
 	propose(t, n, createKey("k1", 1))

@@ -21,11 +21,11 @@ import (
 //
 // The id field holds the cluster ID, a NUL byte and the version of the build.
 const (
-	backupMagic               = "BHBACKUP"
-	backupVersion             = 3
-	backupFieldsBeforeIDBytes = 12                 // size of the fields before the cluster ID
-	backupFieldsAfterIDBytes  = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
-	maxClusterIDBytes         = 256
+	backupMagic             = "BHBACKUP"
+	backupVersion           = 3
+	backupHeaderPrefixBytes = 12                 // size of the fields before the cluster ID
+	backupHeaderSuffixBytes = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
+	maxClusterIDBytes       = 256
 )
 
 // ErrOldSnapshot is returned for a snapshot that an earlier build saved in another format.
@@ -63,7 +63,7 @@ func (h *backupHeader) encode() []byte {
 }
 
 func readBackupHeader(r io.Reader) (h backupHeader, err error) {
-	b := make([]byte, backupFieldsBeforeIDBytes, backupFieldsBeforeIDBytes+maxClusterIDBytes+backupFieldsAfterIDBytes)
+	b := make([]byte, backupHeaderPrefixBytes, backupHeaderPrefixBytes+maxClusterIDBytes+backupHeaderSuffixBytes)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return h, fmt.Errorf("read header: %w", err)
 	}
@@ -80,16 +80,16 @@ func readBackupHeader(r io.Reader) (h backupHeader, err error) {
 	if id > maxClusterIDBytes {
 		return h, fmt.Errorf("cluster ID of %d bytes is too long", id)
 	}
-	b = b[:backupFieldsBeforeIDBytes+id+backupFieldsAfterIDBytes]
-	if _, err := io.ReadFull(r, b[backupFieldsBeforeIDBytes:]); err != nil {
+	b = b[:backupHeaderPrefixBytes+id+backupHeaderSuffixBytes]
+	if _, err := io.ReadFull(r, b[backupHeaderPrefixBytes:]); err != nil {
 		return h, fmt.Errorf("read header: %w", err)
 	}
 	end := len(b) - 4
 	if crc32.Checksum(b[:end], crc32.MakeTable(crc32.Castagnoli)) != binary.BigEndian.Uint32(b[end:]) {
 		return h, errors.New("the header is damaged")
 	}
-	f := b[backupFieldsBeforeIDBytes+id:]
-	h.clusterID, h.buildVersion, _ = strings.Cut(string(b[backupFieldsBeforeIDBytes:backupFieldsBeforeIDBytes+id]), "\x00")
+	f := b[backupHeaderPrefixBytes+id:]
+	h.clusterID, h.buildVersion, _ = strings.Cut(string(b[backupHeaderPrefixBytes:backupHeaderPrefixBytes+id]), "\x00")
 	h.logIndex = binary.BigEndian.Uint64(f)
 	h.savedAtMillis = int64(binary.BigEndian.Uint64(f[8:]))
 	h.stateBytes = int64(binary.BigEndian.Uint64(f[16:]))

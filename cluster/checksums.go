@@ -10,22 +10,22 @@ import (
 )
 
 const (
-	entriesPerChecksum = 4096 // number of log entries between two state checksums
-	checksumsKept      = 4
+	logEntriesBetweenChecksums = 4096 // number of log entries between two state checksums
+	stateChecksumsKept         = 4
 )
 
 // checksumHistory holds the checksums of this node's state at the last few multiples of
-// entriesPerChecksum.
+// logEntriesBetweenChecksums.
 type checksumHistory struct {
 	mu     sync.Mutex
 	recent []state.Checksums // oldest first
 }
 
 // checksumIfDue computes the checksums of the current state in the background if its index is a
-// multiple of entriesPerChecksum.
+// multiple of logEntriesBetweenChecksums.
 func (n *Node) checksumIfDue() {
 	view := n.fsm.state.View()
-	if at := view.Index(); at == 0 || at%entriesPerChecksum != 0 {
+	if at := view.Index(); at == 0 || at%logEntriesBetweenChecksums != 0 {
 		return
 	}
 	n.backgroundTasks.Go(func() {
@@ -38,7 +38,7 @@ func (n *Node) checksumIfDue() {
 		defer n.checksums.mu.Unlock()
 		n.checksums.recent = append(n.checksums.recent, s)
 		slices.SortFunc(n.checksums.recent, func(a, b state.Checksums) int { return cmp.Compare(a.Index, b.Index) })
-		n.checksums.recent = n.checksums.recent[max(0, len(n.checksums.recent)-checksumsKept):]
+		n.checksums.recent = n.checksums.recent[max(0, len(n.checksums.recent)-stateChecksumsKept):]
 	})
 }
 

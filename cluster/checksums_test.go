@@ -9,13 +9,13 @@ import (
 )
 
 // A node computes its state's checksums at a fixed index and gets the same ones when it replays the log.
-func TestStateChecksumsAreReproducedOnReplay(t *testing.T) {
+func TestReplayingRaftLogYieldsSameStateChecksums(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir(), SnapshotThreshold: 1 << 30})
 	propose(t, n, createAcmeTenant())
 	var all sync.WaitGroup
 	for range 64 {
 		all.Go(func() {
-			for n.State().Index() < entriesPerChecksum+64 {
+			for n.State().Index() < logEntriesBetweenChecksums+64 {
 				if _, err := n.Propose(testContext(t), &command.SetSuspended{Tenant: "acme", Suspended: true}); err != nil {
 					t.Error(err)
 					return
@@ -26,7 +26,7 @@ func TestStateChecksumsAreReproducedOnReplay(t *testing.T) {
 	all.Wait()
 	n.crash(t) // crashing the node waits for the background computation of the checksums
 	sums := n.StateChecksums()
-	if len(sums) != 1 || sums[0].Index != entriesPerChecksum || len(sums[0].Sections) < 10 {
+	if len(sums) != 1 || sums[0].Index != logEntriesBetweenChecksums || len(sums[0].Sections) < 10 {
 		t.Fatalf("%+v", sums)
 	}
 	again := openNode(t, n.cfg)

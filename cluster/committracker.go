@@ -28,9 +28,9 @@ var (
 	_ raft.MonotonicLogStore      = (*commitTracker)(nil)
 )
 
-// commitExtensionTag is the first byte of the Extensions that commitTracker writes. The
+// commitIndexExtensionTag is the first byte of the Extensions that commitTracker writes. The
 // commit index follows, 8 bytes big endian.
-const commitExtensionTag = 'c'
+const commitIndexExtensionTag = 'c'
 
 // maxCommitIndexScanEntries is how many entries GetCommitIndex reads backward to find a commit index. The last entry
 // lacks one only if the log's suffix was truncated, and a write has at most maxAppendEntries entries.
@@ -43,7 +43,7 @@ func (t *commitTracker) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	last := *logs[len(logs)-1] // modify a copy, because raft keeps using the entries
-	last.Extensions = binary.BigEndian.AppendUint64([]byte{commitExtensionTag}, t.stagedCommitIndex.Load())
+	last.Extensions = binary.BigEndian.AppendUint64([]byte{commitIndexExtensionTag}, t.stagedCommitIndex.Load())
 	logs = slices.Clone(logs)
 	logs[len(logs)-1] = &last
 	err := t.logStore.StoreLogs(logs)
@@ -76,7 +76,7 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 		if err := t.logStore.GetLog(i, &l); err != nil {
 			return 0, fmt.Errorf("read log entry %d: %w", i, err)
 		}
-		if len(l.Extensions) == 9 && l.Extensions[0] == commitExtensionTag {
+		if len(l.Extensions) == 9 && l.Extensions[0] == commitIndexExtensionTag {
 			return min(binary.BigEndian.Uint64(l.Extensions[1:]), last, t.maxRestoredIndex), nil
 		}
 	}

@@ -8,9 +8,9 @@ import (
 // maxLagEntries is the number of log entries by which a member may trail the leader and still be caught up.
 const maxLagEntries = 1000
 
-// contactTracker records each member's latest response to this node as the leader. On a follower, its
+// memberContactTracker records each member's latest response to this node as the leader. On a follower, its
 // contents are left over from an earlier term.
-type contactTracker struct {
+type memberContactTracker struct {
 	lastIndex    func() uint64 // returns the last index of this node's log
 	aliveTimeout time.Duration // a member that is silent for longer than this is not alive
 
@@ -25,12 +25,12 @@ type memberContact struct {
 	caughtUpSince time.Time // start of the period in which the member has been continuously alive and caught up
 }
 
-func newContactTracker(last func() uint64, gap time.Duration) *contactTracker {
-	return &contactTracker{lastIndex: last, aliveTimeout: gap, latestByMember: map[string]memberContact{}}
+func newContactTracker(lastIndex func() uint64, aliveTimeout time.Duration) *memberContactTracker {
+	return &memberContactTracker{lastIndex: lastIndex, aliveTimeout: aliveTimeout, latestByMember: map[string]memberContact{}}
 }
 
 // record notes a response from the member id, whose log ends at the index last.
-func (c *contactTracker) record(id string, last uint64) {
+func (c *memberContactTracker) record(id string, last uint64) {
 	now, end := time.Now(), c.lastIndex()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,7 +43,7 @@ func (c *contactTracker) record(id string, last uint64) {
 }
 
 // latest returns the member's latest contact and reports whether the member is alive.
-func (c *contactTracker) latest(id string) (p memberContact, alive bool) {
+func (c *memberContactTracker) latest(id string) (p memberContact, alive bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p, ok := c.latestByMember[id]

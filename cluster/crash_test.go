@@ -71,7 +71,7 @@ func TestAcknowledgedCommandsSurviveKill(t *testing.T) {
 
 // runAndKill runs a node in a child process and kills it after the given number of acknowledgments. It
 // returns the IDs of the keys whose revocation was acknowledged.
-func runAndKill(t *testing.T, dir string, after int) (acked []string) {
+func runAndKill(t *testing.T, dir string, killAfterAcks int) (acked []string) {
 	t.Helper()
 	cmd := exec.CommandContext(testContext(t), os.Args[0])
 	cmd.Env = append(os.Environ(), childDirEnv+"="+dir)
@@ -86,7 +86,7 @@ func runAndKill(t *testing.T, dir string, after int) (acked []string) {
 	lines := bufio.NewScanner(out)
 	for lines.Scan() {
 		acked = append(acked, lines.Text())
-		if len(acked) == after {
+		if len(acked) == killAfterAcks {
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}

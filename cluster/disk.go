@@ -29,8 +29,8 @@ import (
 //	peers.info      the members, for operators; if renamed to peers.json, it replaces the voters (see Recover)
 const (
 	lockFile                = "lock"
-	idFile                  = "node-id"
-	joiningFile             = "joining"
+	nodeIDFile              = "node-id"
+	joinPendingMarkerFile   = "joining"
 	walDir                  = "wal"
 	snapshotDir             = "snapshots" // this directory name is hard-coded in raft's snapshot store
 	snapshotsRetained       = 2
@@ -130,7 +130,7 @@ func (d *disk) usableSnapshotIndex() (uint64, error) {
 // state yet. A complete directory that has lost its log is an error, because starting over would undo
 // every key revocation. A directory that is still waiting to join has no data to lose.
 func (d *disk) checkIdentity(node string) (fresh bool, err error) {
-	raw, err := os.ReadFile(filepath.Join(d.dir, idFile))
+	raw, err := os.ReadFile(filepath.Join(d.dir, nodeIDFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("read node ID: %w", err)
 	}
@@ -150,7 +150,7 @@ func (d *disk) checkIdentity(node string) (fresh bool, err error) {
 
 // writeNodeID durably writes the node's ID to the directory.
 func (d *disk) writeNodeID(node string) error {
-	path := filepath.Join(d.dir, idFile)
+	path := filepath.Join(d.dir, nodeIDFile)
 	if raw, err := os.ReadFile(path); err == nil && strings.TrimSpace(string(raw)) == node {
 		return nil
 	}
@@ -160,16 +160,18 @@ func (d *disk) writeNodeID(node string) error {
 // isJoining reports whether the directory is waiting to join a cluster. The marker file survives a
 // restart without Config.Join, because such a node must not bootstrap a new cluster.
 func (d *disk) isJoining() bool {
-	_, err := os.Stat(filepath.Join(d.dir, joiningFile))
+	_, err := os.Stat(filepath.Join(d.dir, joinPendingMarkerFile))
 	return err == nil
 }
 
 func (d *disk) markJoining() error {
-	return durable.Replace(filepath.Join(d.dir, joiningFile), []byte("waiting to be added to a cluster\n"))
+	return durable.Replace(filepath.Join(d.dir, joinPendingMarkerFile), []byte("waiting to be added to a cluster\n"))
 }
 
 // clearJoining removes the marker file of markJoining, if it exists.
-func (d *disk) clearJoining() error { return durable.Remove(filepath.Join(d.dir, joiningFile)) }
+func (d *disk) clearJoining() error {
+	return durable.Remove(filepath.Join(d.dir, joinPendingMarkerFile))
+}
 
 func (d *disk) close() error {
 	var err error

@@ -112,11 +112,11 @@ func (tr *testCluster) waitForLeader(t *testing.T, other string) *Node {
 
 // writeLoad proposes commands from several goroutines and records their outcomes.
 type writeLoad struct {
-	mu           sync.Mutex
-	acksByEpoch  map[bulkhead.Epoch]int
-	unknownCount int
-	maxLatency   time.Duration
-	running      sync.WaitGroup
+	mu                  sync.Mutex
+	acksByEpoch         map[bulkhead.Epoch]int
+	unknownOutcomeCount int
+	maxLatency          time.Duration
+	running             sync.WaitGroup
 }
 
 func (w *writeLoad) write(ctx context.Context, n *Node) {
@@ -139,7 +139,7 @@ func (w *writeLoad) record(r any, err error, took time.Duration) {
 		w.acksByEpoch[r.(bulkhead.Epoch)]++
 		w.maxLatency = max(w.maxLatency, took)
 	case errors.Is(err, ErrUnknownOutcome):
-		w.unknownCount++
+		w.unknownOutcomeCount++
 	}
 }
 
@@ -173,7 +173,7 @@ func TestAcknowledgedCommandsSurviveLeaderKills(t *testing.T) {
 		cancel()
 		w.running.Wait()
 		t.Logf("round %d: next leader after %s, slowest acknowledged proposal %s, %d acknowledged, %d unknown",
-			round, elected.Round(time.Millisecond), w.maxLatency.Round(time.Millisecond), w.ackedCount(), w.unknownCount)
+			round, elected.Round(time.Millisecond), w.maxLatency.Round(time.Millisecond), w.ackedCount(), w.unknownOutcomeCount)
 		w.checkAppliedOnce(t, next)
 		tr.restart(t, old.cfg.NodeID)
 		tr.wantEqualStates(t)
@@ -211,8 +211,8 @@ func (w *writeLoad) checkAppliedOnce(t *testing.T, n *Node) {
 		}
 	}
 	applied := int(tenant.Epoch-lowest) + 1
-	if applied < len(w.acksByEpoch) || applied > len(w.acksByEpoch)+w.unknownCount {
-		t.Errorf("%d acknowledged, %d unknown, %d applied", len(w.acksByEpoch), w.unknownCount, applied)
+	if applied < len(w.acksByEpoch) || applied > len(w.acksByEpoch)+w.unknownOutcomeCount {
+		t.Errorf("%d acknowledged, %d unknown, %d applied", len(w.acksByEpoch), w.unknownOutcomeCount, applied)
 	}
 }
 

@@ -70,7 +70,7 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, er
 }
 
 // toForwardResult converts the outcome to the form that is sent to the forwarding node.
-func (o attemptOutcome) toForwardResult() ForwardResult {
+func (o proposalAttemptOutcome) toForwardResult() ForwardResult {
 	switch o.status {
 	case statusApplied:
 		raw, err := json.Marshal(o.result)
@@ -87,30 +87,30 @@ func (o attemptOutcome) toForwardResult() ForwardResult {
 }
 
 // toOutcome converts the leader's response to cmd into an outcome.
-func (f *ForwardResult) toOutcome(cmd command.Command) attemptOutcome {
+func (f *ForwardResult) toOutcome(cmd command.Command) proposalAttemptOutcome {
 	switch {
 	case f.Rejection != nil:
-		return attemptOutcome{status: statusRejected, logIndex: f.Index, err: f.Rejection.toError()}
+		return proposalAttemptOutcome{status: statusRejected, logIndex: f.Index, err: f.Rejection.toError()}
 	case f.NotApplied != "":
-		return attemptOutcome{status: statusNotApplied, err: errors.New(f.NotApplied)}
+		return proposalAttemptOutcome{status: statusNotApplied, err: errors.New(f.NotApplied)}
 	case f.Unknown != "":
-		return attemptOutcome{status: statusUnknown, err: errors.New(f.Unknown)}
+		return proposalAttemptOutcome{status: statusUnknown, err: errors.New(f.Unknown)}
 	}
 	result, err := state.DecodeResult(cmd, f.Result)
 	if err != nil {
-		return attemptOutcome{status: statusUnknown, err: err}
+		return proposalAttemptOutcome{status: statusUnknown, err: err}
 	}
-	return attemptOutcome{status: statusApplied, logIndex: f.Index, result: result}
+	return proposalAttemptOutcome{status: statusApplied, logIndex: f.Index, result: result}
 }
 
 // forward sends the command to the leader and waits for the response. It stops waiting if another node
 // becomes the leader, because the old leader may never respond.
-func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed <-chan struct{}) attemptOutcome {
+func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed <-chan struct{}) proposalAttemptOutcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	result := make(chan attemptOutcome, 1)
+	result := make(chan proposalAttemptOutcome, 1)
 	if !n.spawn(func() { result <- n.sendToLeader(ctx, leader, p) }) {
-		return attemptOutcome{status: statusNotApplied, err: errClosed}
+		return proposalAttemptOutcome{status: statusNotApplied, err: errClosed}
 	}
 	for {
 		select {
@@ -118,27 +118,27 @@ func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed 
 			return o
 		case <-changed:
 			if id, _ := n.Leader(); id != "" && id != leader {
-				return attemptOutcome{
+				return proposalAttemptOutcome{
 					status:   statusUnknown,
 					inFlight: true,
 					err:      fmt.Errorf("the leader changed from %s to %s", leader, id),
 				}
 			}
 		case <-ctx.Done():
-			return attemptOutcome{status: statusUnknown, inFlight: true, err: ctx.Err()}
+			return proposalAttemptOutcome{status: statusUnknown, inFlight: true, err: ctx.Err()}
 		}
 	}
 }
 
 // sendToLeader calls Config.Forward once and classifies the result.
-func (n *Node) sendToLeader(ctx context.Context, leader string, p *proposal) attemptOutcome {
+func (n *Node) sendToLeader(ctx context.Context, leader string, p *proposal) proposalAttemptOutcome {
 	f, err := n.cfg.Forward(ctx, leader, p.raw)
 	var e *bulkhead.Error
 	switch {
 	case err == nil:
 		return f.toOutcome(p.cmd)
 	case errors.As(err, &e) && (e.Code == bulkhead.CodeNodeUnreachable || e.Code == bulkhead.CodeInvalidCommand):
-		return attemptOutcome{status: statusNotApplied, err: err}
+		return proposalAttemptOutcome{status: statusNotApplied, err: err}
 	}
-	return attemptOutcome{status: statusUnknown, inFlight: true, err: err}
+	return proposalAttemptOutcome{status: statusUnknown, inFlight: true, err: err}
 }

@@ -88,15 +88,15 @@ func TestLeaderResponseTellsWhetherForwardedCommandWasApplied(t *testing.T) {
 		what   string
 		answer ForwardResult
 		err    error
-		want   attemptOutcome
+		want   proposalAttemptOutcome
 	}{
-		{"not sent", ForwardResult{}, unreachable, attemptOutcome{status: statusNotApplied}},
-		{"no response", ForwardResult{}, errors.New("reset"), attemptOutcome{status: statusUnknown, inFlight: true}},
-		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, attemptOutcome{status: statusNotApplied}},
-		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, attemptOutcome{status: statusUnknown}},
-		{"refused", ForwardResult{Index: 3, Rejection: toRejection(unreachable)}, nil, attemptOutcome{status: statusRejected, logIndex: 3}},
-		{"nonsense", ForwardResult{Index: 3, Result: []byte("{")}, nil, attemptOutcome{status: statusUnknown}},
-		{"applied", ForwardResult{Index: 3, Result: []byte("7")}, nil, attemptOutcome{status: statusApplied, logIndex: 3, result: bulkhead.Epoch(7)}},
+		{"not sent", ForwardResult{}, unreachable, proposalAttemptOutcome{status: statusNotApplied}},
+		{"no response", ForwardResult{}, errors.New("reset"), proposalAttemptOutcome{status: statusUnknown, inFlight: true}},
+		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, proposalAttemptOutcome{status: statusNotApplied}},
+		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, proposalAttemptOutcome{status: statusUnknown}},
+		{"refused", ForwardResult{Index: 3, Rejection: toRejection(unreachable)}, nil, proposalAttemptOutcome{status: statusRejected, logIndex: 3}},
+		{"nonsense", ForwardResult{Index: 3, Result: []byte("{")}, nil, proposalAttemptOutcome{status: statusUnknown}},
+		{"applied", ForwardResult{Index: 3, Result: []byte("7")}, nil, proposalAttemptOutcome{status: statusApplied, logIndex: 3, result: bulkhead.Epoch(7)}},
 	} {
 		n := &Node{cfg: Config{Forward: func(context.Context, string, []byte) (ForwardResult, error) { return c.answer, c.err }}}
 		got := n.sendToLeader(t.Context(), "n2", &proposal{cmd: &command.BeginEpoch{}})
@@ -112,7 +112,7 @@ func TestRejectedRetryReportsUnknownOutcomeIfEarlierAttemptMayStillApply(t *test
 	n := openNode(t, Config{Dir: t.TempDir()})
 	rejection := &bulkhead.Error{Kind: bulkhead.Conflict, Code: "some_conflict", Message: "no"}
 	for _, inFlight := range []bool{false, true} {
-		_, err := n.finishProposal(testContext(t), &proposal{id: "x", inFlight: inFlight}, attemptOutcome{status: statusRejected, err: rejection})
+		_, err := n.finishProposal(testContext(t), &proposal{id: "x", inFlight: inFlight}, proposalAttemptOutcome{status: statusRejected, err: rejection})
 		if errors.Is(err, ErrUnknownOutcome) != inFlight {
 			t.Errorf("in flight %v: %v", inFlight, err)
 		}
@@ -124,7 +124,7 @@ func TestMemberIsPromotableOnlyAfterStayingCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := uint64(5000)
 		c := newContactTracker(func() uint64 { return end }, time.Second)
-		n := &Node{cfg: Config{StableFor: 10 * time.Second}, contacts: c}
+		n := &Node{cfg: Config{StableFor: 10 * time.Second}, memberContacts: c}
 		respondFor := func(seconds int, last uint64) {
 			for range seconds * 10 {
 				c.record("n2", last)

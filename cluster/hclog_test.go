@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-func TestRaftLogWritesToZap(t *testing.T) {
+func TestRaftLibraryLoggerWritesToZap(t *testing.T) {
 	core, logs := observer.New(zapcore.InfoLevel)
 	l := newRaftLog(zap.New(core))
 	l.Debug("hidden")

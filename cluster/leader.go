@@ -65,12 +65,12 @@ func (n *Node) Barrier(ctx context.Context) error {
 // milliseconds. It returns an Unavailable error if this node is not the leader or no other voter is
 // alive. After any other error, the leadership may or may not have moved.
 func (n *Node) TransferLeadership(ctx context.Context) error {
-	return n.transferTo(ctx, n.leadershipCandidates)
+	return n.transferLeadershipToAny(ctx, n.leadershipCandidates)
 }
 
 // TransferLeadershipTo is like TransferLeadership but selects the voter id, which must be alive.
 func (n *Node) TransferLeadershipTo(ctx context.Context, id string) error {
-	return n.transferTo(ctx, func() []string {
+	return n.transferLeadershipToAny(ctx, func() []string {
 		if slices.Contains(n.leadershipCandidates(), id) {
 			return []string{id}
 		}
@@ -78,8 +78,8 @@ func (n *Node) TransferLeadershipTo(ctx context.Context, id string) error {
 	})
 }
 
-// transferTo tries to transfer the leadership to the first three targets in turn.
-func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
+// transferLeadershipToAny tries to transfer the leadership to the first three targets in turn.
+func (n *Node) transferLeadershipToAny(ctx context.Context, targets func() []string) error {
 	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
 	if leader, self := n.Leader(); !self {
@@ -113,7 +113,7 @@ func (n *Node) leadershipCandidates() []string {
 	var all []successor
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		id := string(s.ID)
-		if p, alive := n.contacts.latest(id); alive && s.Suffrage == raft.Voter && id != n.cfg.NodeID {
+		if p, alive := n.memberContacts.latest(id); alive && s.Suffrage == raft.Voter && id != n.cfg.NodeID {
 			all = append(all, successor{id, p.lastIndex})
 		}
 	}

@@ -48,7 +48,7 @@ func (n *Node) fillReplicationStatus(m *Member) {
 		m.LastContact, m.LastIndex = 0, end
 		return
 	}
-	p, alive := n.contacts.latest(m.ID)
+	p, alive := n.memberContacts.latest(m.ID)
 	if p.respondedAt.IsZero() {
 		return
 	}

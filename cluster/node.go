@@ -19,7 +19,7 @@ type Node struct {
 	cfg                Config
 	fsm                *fsm
 	disk               *disk
-	contacts           *contactTracker
+	memberContacts     *memberContactTracker
 	raftConns          io.Closer  // closes the Raft connections
 	raft               *raft.Raft // nil until raft has started
 	lastLogIndexAtOpen uint64     // last log index on disk when the node was opened
@@ -34,14 +34,14 @@ type Node struct {
 	membershipMu   sync.Mutex    // serializes membership changes
 	purgeSemaphore chan struct{} // semaphore that serializes calls of Purge
 
-	membershipChanged      chan struct{} // signals persistMembershipLoop; capacity 1
-	commitAnnounceRequests chan struct{} // signals announceCommitLoop; capacity 1
-	failedCh               chan struct{} // closed when the node stops because of a failure
-	done                   chan struct{} // closed by Close
-	closeOnce              sync.Once
-	closeErr               error
-	backgroundTasks        sync.WaitGroup // the node's background goroutines
-	raftCalls              sync.WaitGroup // goroutines that wait for raft on behalf of a caller
+	membershipChanged chan struct{} // signals persistMembershipLoop; capacity 1
+	noopEntryRequests chan struct{} // signals notifyFollowersOfCommitLoop; capacity 1
+	failedCh          chan struct{} // closed when the node stops because of a failure
+	done              chan struct{} // closed by Close
+	closeOnce         sync.Once
+	closeErr          error
+	backgroundTasks   sync.WaitGroup // the node's background goroutines
+	raftCalls         sync.WaitGroup // goroutines that wait for raft on behalf of a caller
 
 	mu         sync.Mutex
 	closed     bool  // Close or Abort was called
@@ -83,12 +83,12 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 		return nil, err
 	}
 	n = &Node{
-		cfg:                    cfg,
-		membershipChanged:      make(chan struct{}, 1),
-		commitAnnounceRequests: make(chan struct{}, 1),
-		purgeSemaphore:         make(chan struct{}, 1),
-		failedCh:               make(chan struct{}),
-		done:                   make(chan struct{}),
+		cfg:               cfg,
+		membershipChanged: make(chan struct{}, 1),
+		noopEntryRequests: make(chan struct{}, 1),
+		purgeSemaphore:    make(chan struct{}, 1),
+		failedCh:          make(chan struct{}),
+		done:              make(chan struct{}),
 	}
 	n.stateChanged, _ = n.Watch()
 	n.fsm = &fsm{state: state.New(), onApply: n.afterApply, onFailure: n.fail, onMembershipChange: n.notifyMembershipChanged}
@@ -96,20 +96,20 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 	if n.disk, err = openDisk(&cfg, log, n.fail); err != nil {
 		return nil, err
 	}
-	n.contacts = newContactTracker(n.disk.logs.lastIndex.Load, 2*cfg.scaleDuration(heartbeatTimeout))
+	n.memberContacts = newContactTracker(n.disk.logs.lastIndex.Load, 2*cfg.scaleDuration(heartbeatTimeout))
 	if err := n.startRaft(log, voters); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	n.backgroundTasks.Go(n.persistMembershipLoop)
 	n.backgroundTasks.Go(n.observeLeaderLoop)
-	n.backgroundTasks.Go(n.announceCommitLoop)
+	n.backgroundTasks.Go(n.notifyFollowersOfCommitLoop)
 	n.backgroundTasks.Go(n.probeDiskLoop)
 	n.notifyMembershipChanged()
 	return n, nil
 }
 
 func (n *Node) startRaft(log *raftLogger, voters []string) error {
-	trans, conns := n.cfg.newTransport(log, n.contacts)
+	trans, conns := n.cfg.newTransport(log, n.memberContacts)
 	n.raftConns = conns
 	rc := n.cfg.raftConfig(log)
 	if err := n.prepareDisk(rc, trans, voters); err != nil {

@@ -327,7 +327,7 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 	}
 }
 
-func TestCloseIsIdempotentAndFinal(t *testing.T) {
+func TestClosedNodeRejectsProposalsAndCanBeClosedAgain(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	if err := errors.Join(n.Close(), n.Close()); err != nil {
 		t.Fatal(err)

@@ -116,7 +116,7 @@ func (n *Node) proposeWithRetry(ctx context.Context, p *proposal) (any, error) {
 			p.unknownOutcomeErr = o.err
 			p.inFlight = p.inFlight || o.inFlight
 		}
-		if !backOff(ctx, changed, try) || errors.Is(o.err, errNoForward) {
+		if !backOff(ctx, changed, try) || errors.Is(o.err, errForwardingUnavailable) {
 			return nil, p.finalError(o.err)
 		}
 	}
@@ -141,7 +141,7 @@ func backOff(ctx context.Context, changed <-chan struct{}, try int) bool {
 }
 
 // finishProposal waits until this node has applied the command too, and returns the caller's result.
-func (n *Node) finishProposal(ctx context.Context, p *proposal, o attemptOutcome) (any, error) {
+func (n *Node) finishProposal(ctx context.Context, p *proposal, o proposalAttemptOutcome) (any, error) {
 	if err := n.waitApplied(ctx, o.logIndex); err != nil {
 		return nil, &UnknownOutcomeError{p.id, fmt.Errorf("applied by the leader but not yet by this node: %w", err)}
 	}
@@ -164,20 +164,20 @@ func (p *proposal) finalError(cause error) error {
 }
 
 // attemptProposal sends the command once to the current leader, which may be this node.
-func (n *Node) attemptProposal(ctx context.Context, p *proposal, changed <-chan struct{}) attemptOutcome {
+func (n *Node) attemptProposal(ctx context.Context, p *proposal, changed <-chan struct{}) proposalAttemptOutcome {
 	leader, self := n.Leader()
 	switch {
 	case self:
 		return n.applyAsLeader(ctx, p.cmd, p.raw)
 	case leader == "" || leader == n.cfg.NodeID:
-		return attemptOutcome{status: statusNotApplied, err: errors.New("the cluster has no leader")}
+		return proposalAttemptOutcome{status: statusNotApplied, err: errors.New("the cluster has no leader")}
 	case n.cfg.Forward == nil:
-		return attemptOutcome{status: statusNotApplied, err: errNoForward}
+		return proposalAttemptOutcome{status: statusNotApplied, err: errForwardingUnavailable}
 	}
 	return n.forward(ctx, leader, p, changed)
 }
 
-var errNoForward = errors.New("another node is the leader, and this node cannot forward commands")
+var errForwardingUnavailable = errors.New("another node is the leader, and this node cannot forward commands")
 
 func unavailableError(err error) error {
 	e := bulkhead.NewError(bulkhead.CodeClusterUnavailable, "The cluster cannot accept changes now. Try again.")

@@ -21,13 +21,13 @@ import (
 // secretCanaries returns the secrets that Purge must remove from disk, both raw and in base64 as JSON stores them.
 func secretCanaries() [][]byte {
 	var out [][]byte
-	for _, secret := range [][]byte{keyCanary(), []byte("wrapped data key that must go")} {
+	for _, secret := range [][]byte{keyHashCanary(), []byte("wrapped data key that must go")} {
 		out = append(out, secret, []byte(base64.StdEncoding.EncodeToString(secret)))
 	}
 	return out
 }
 
-func keyCanary() []byte { return []byte("hash of a key that must go, 32 B") }
+func keyHashCanary() []byte { return []byte("hash of a key that must go, 32 B") }
 
 // filesWithCanary returns the files under dir that contain a canary.
 func filesWithCanary(t *testing.T, dir string) (files []string) {
@@ -55,14 +55,14 @@ func filesWithCanary(t *testing.T, dir string) (files []string) {
 	return files
 }
 
-// plantAndEraseCanaries stores the canaries in a tenant and erases that tenant until it is deleted from the
+// storeSecretsAndEraseTenant stores the canaries in a tenant and erases that tenant until it is deleted from the
 // state. The canaries then remain only in the log and the snapshots.
-func plantAndEraseCanaries(t *testing.T, n *Node, nodes ...string) {
+func storeSecretsAndEraseTenant(t *testing.T, n *Node, nodes ...string) {
 	t.Helper()
 	propose(t, n, createAcmeTenant())
 	propose(t, n, initCluster("c1"))
 	k := createKey("k1", 0)
-	k.Key.Hash = keyCanary()
+	k.Key.Hash = keyHashCanary()
 	propose(t, n, k)
 	propose(t, n, &command.SetDataKey{Tenant: "acme", Wrapped: secretCanaries()[2], ShareID: make([]byte, 32)})
 	propose(t, n, &command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team left", By: "admin"})
@@ -95,9 +95,9 @@ func wantPurged(t *testing.T, n *Node) {
 	}
 }
 
-func TestPurgeRemovesErasedDataFromDisk(t *testing.T) {
+func TestPurgeRemovesErasedTenantsSecretsFromRaftLogAndSnapshots(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	plantAndEraseCanaries(t, n, "n1")
+	storeSecretsAndEraseTenant(t, n, "n1")
 	if len(filesWithCanary(t, n.cfg.Dir)) == 0 {
 		t.Fatal("no file contains a canary before the purge, so the test proves nothing")
 	}
@@ -120,9 +120,9 @@ func TestPurgeRemovesErasedDataFromDisk(t *testing.T) {
 }
 
 // Under load, there is always an entry after the snapshot in the same segment file as the erased data.
-func TestPurgeRemovesErasedDataUnderLoad(t *testing.T) {
+func TestErasedTenantsSecretsArePurgedFromRaftFilesDuringConcurrentWrites(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	plantAndEraseCanaries(t, n, "n1")
+	storeSecretsAndEraseTenant(t, n, "n1")
 	ctx, stop := context.WithCancel(testContext(t))
 	var load sync.WaitGroup
 	for w := range 4 {
@@ -217,7 +217,7 @@ func TestStartupDeletesTemporaryFilesLeftByCrash(t *testing.T) {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(path, keyCanary(), 0o600); err != nil {
+		if err := os.WriteFile(path, keyHashCanary(), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -228,11 +228,11 @@ func TestStartupDeletesTemporaryFilesLeftByCrash(t *testing.T) {
 }
 
 // Each node purges its own disk, whether or not it is the leader, and stays a working member.
-func TestPurgeWorksOnLeaderAndFollowers(t *testing.T) {
+func TestErasedDataIsPurgedFromRaftFilesOnLeaderAndFollowers(t *testing.T) {
 	t.Parallel()
 	tr := newTestCluster(t)
 	leader := tr.waitForLeader(t, "")
-	plantAndEraseCanaries(t, leader, "n1")
+	storeSecretsAndEraseTenant(t, leader, "n1")
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := tr.node(id)
 		if err := n.waitApplied(testContext(t), leader.State().Index()); err != nil {

@@ -38,7 +38,7 @@ func Recover(dir, nodeID string, voters []string) error {
 		return fmt.Errorf("recover %s: %w", dir, err)
 	}
 	cfg := Config{NodeID: nodeID, Dir: dir}
-	if _, err := os.Stat(filepath.Join(dir, idFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(dir, nodeIDFile)); err != nil {
 		return fmt.Errorf("recover %s: not the directory of a node: %w", dir, err)
 	}
 	d, err := inspectDisk(&cfg)

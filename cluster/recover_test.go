@@ -80,7 +80,7 @@ func TestNodeWaitingToJoinNeverStartsItsOwnCluster(t *testing.T) {
 	}
 }
 
-func TestRecoverRejectsInvalidArguments(t *testing.T) {
+func TestQuorumRecoveryRejectsInvalidArguments(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	dir := n.cfg.Dir
 	for _, c := range []struct {

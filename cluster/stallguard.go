@@ -26,7 +26,7 @@ type stallGuard struct {
 	writeTimeout   time.Duration
 	beforeWrite    func() error // Config.BeforeWrite; may be nil
 	onFailure      func(error)  // stops the node; called at most once
-	tripped        atomic.Bool
+	nodeStopped    atomic.Bool
 	finishedWrites atomic.Uint64 // number of finished writes
 	latencies      latencyWindow // durations of the writes of log entries
 }
@@ -46,7 +46,7 @@ func (g *stallGuard) DeleteRange(from, to uint64) error {
 
 // write calls do, and stops the node if do fails or takes longer than writeTimeout.
 func (g *stallGuard) write(op string, do func() error) error {
-	if g.tripped.Load() {
+	if g.nodeStopped.Load() {
 		return fmt.Errorf("%s: %w", op, errStopped)
 	}
 	timer := time.AfterFunc(g.writeTimeout, func() {
@@ -65,14 +65,14 @@ func (g *stallGuard) write(op string, do func() error) error {
 		g.stop(fmt.Errorf("%s: %w", op, err))
 		return err
 	}
-	if g.tripped.Load() {
+	if g.nodeStopped.Load() {
 		return fmt.Errorf("%s: %w", op, errStopped)
 	}
 	return nil
 }
 
 func (g *stallGuard) stop(err error) {
-	if g.tripped.CompareAndSwap(false, true) {
+	if g.nodeStopped.CompareAndSwap(false, true) {
 		g.onFailure(err)
 	}
 }
@@ -91,7 +91,7 @@ func (s guardedStableStore) Set(key, val []byte) error {
 // The missing term is harmless then, because no vote or entry is written after it.
 func (s guardedStableStore) SetUint64(key []byte, val uint64) error {
 	err := s.guard.write("store term", func() error { return s.StableStore.SetUint64(key, val) })
-	if s.guard.tripped.Load() {
+	if s.guard.nodeStopped.Load() {
 		return nil
 	}
 	return err

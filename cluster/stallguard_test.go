@@ -78,7 +78,7 @@ func TestNodeStopsWhenRaftLogWriteFails(t *testing.T) {
 	}
 }
 
-func TestCommitTrackerPersistsCommitIndex(t *testing.T) {
+func TestCommitIndexIsPersistedInRaftLogEntries(t *testing.T) {
 	store := &memLog{InmemStore: raft.NewInmemStore()}
 	c := &commitTracker{logStore: store}
 	write := func(staged uint64, logs ...*raft.Log) {

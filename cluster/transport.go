@@ -12,7 +12,7 @@ import (
 const transportTimeout = 5 * time.Second
 
 // newTransport returns a raft transport over c.Stream, and a Closer for its connections.
-func (c *Config) newTransport(log *raftLogger, contacts *contactTracker) (raft.Transport, io.Closer) {
+func (c *Config) newTransport(log *raftLogger, contacts *memberContactTracker) (raft.Transport, io.Closer) {
 	if c.Stream == nil {
 		_, t := raft.NewInmemTransport(raft.ServerAddress(c.NodeID))
 		return t, t
@@ -33,7 +33,7 @@ func (c *Config) newTransport(log *raftLogger, contacts *contactTracker) (raft.T
 type peerTransport struct {
 	*raft.NetworkTransport
 	stream   *nodeStream
-	contacts *contactTracker
+	contacts *memberContactTracker
 }
 
 func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress,

@@ -20,7 +20,7 @@ func TestRejectedRaftEntriesAreResent(t *testing.T) {
 	for i, stream := range listen(t, "n1", "n2") {
 		cfg := Config{NodeID: []string{"n1", "n2"}[i], Stream: stream}
 		servers[i] = raft.Server{ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(cfg.NodeID)}
-		end, closer := cfg.newTransport(newRaftLog(zap.NewNop()), &contactTracker{})
+		end, closer := cfg.newTransport(newRaftLog(zap.NewNop()), &memberContactTracker{})
 		defer closer.Close()
 		ends[i] = end.(*peerTransport).NetworkTransport
 	}

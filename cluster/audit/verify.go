@@ -26,20 +26,20 @@ func (d *CorruptionError) Error() string {
 //
 // A Verifier is not safe for concurrent use. Its memory use does not grow with the log.
 type Verifier struct {
-	log                       Log                     // position after the last added line
-	pendingRootsBySize        map[uint64]receipt.Hash // Merkle roots of the checkpoints not yet reached, by record count
-	checkpointVerifiedRecords uint64                  // number of records covered by the last checkpoint that matched
-	err                       error                   // first error; all later calls return it
+	log                          Log                     // position after the last added line
+	expectedMerkleRootsByLogSize map[uint64]receipt.Hash // Merkle roots of the checkpoints not yet reached, by record count
+	checkpointVerifiedRecords    uint64                  // number of records covered by the last checkpoint that matched
+	err                          error                   // first error; all later calls return it
 
-	// chainBroken is set if the last line's Prev is not the hash of the line before it. One of the
+	// hashChainBroken is set if the last line's Prev is not the hash of the line before it. One of the
 	// two lines was modified, and the next line shows which.
-	chainBroken bool
+	hashChainBroken bool
 }
 
 // NewVerifier returns a Verifier that continues after the trusted position from. Pass Log{Name: name}
 // to verify a log from its beginning.
 func NewVerifier(from Log) *Verifier {
-	return &Verifier{log: from, pendingRootsBySize: map[uint64]receipt.Hash{}, checkpointVerifiedRecords: from.Size}
+	return &Verifier{log: from, expectedMerkleRootsByLogSize: map[uint64]receipt.Hash{}, checkpointVerifiedRecords: from.Size}
 }
 
 // Expect registers a checkpoint: the first size records must have the given root. It must be called
@@ -49,12 +49,12 @@ func (v *Verifier) Expect(size uint64, root receipt.Hash) error {
 	if v.err != nil {
 		return v.err
 	}
-	if known, ok := v.pendingRootsBySize[size]; ok && known != root {
+	if known, ok := v.expectedMerkleRootsByLogSize[size]; ok && known != root {
 		return v.recordCorruption(size, "two checkpoints of this size have different roots: the history was forked")
 	}
 	switch {
 	case size > v.log.Size:
-		v.pendingRootsBySize[size] = root
+		v.expectedMerkleRootsByLogSize[size] = root
 	case size == v.log.Size:
 		return v.checkRoot(root)
 	case size != 0:
@@ -84,13 +84,13 @@ func (v *Verifier) Add(line []byte) error {
 	}
 
 	linked := r.Prev == hex.EncodeToString(v.log.Head)
-	if v.chainBroken {
+	if v.hashChainBroken {
 		return v.reportBrokenChain(linked)
 	}
 	if linked && r.At < v.log.At {
 		return v.recordCorruption(seq, "its time is earlier than that of the previous record")
 	}
-	v.chainBroken = !linked
+	v.hashChainBroken = !linked
 	return v.advance(r, line)
 }
 
@@ -100,11 +100,11 @@ func (v *Verifier) advance(r Record, line []byte) error {
 	if v.err != nil {
 		return v.err
 	}
-	root, ok := v.pendingRootsBySize[r.Seq]
-	if !ok || v.chainBroken {
+	root, ok := v.expectedMerkleRootsByLogSize[r.Seq]
+	if !ok || v.hashChainBroken {
 		return nil // a broken chain locates the corruption more precisely than a root mismatch
 	}
-	delete(v.pendingRootsBySize, r.Seq)
+	delete(v.expectedMerkleRootsByLogSize, r.Seq)
 	return v.checkRoot(root)
 }
 
@@ -125,7 +125,7 @@ func (v *Verifier) checkRoot(root receipt.Hash) error {
 
 // reportEarliestCorruption reports corruption at seq, unless the chain was already broken before seq.
 func (v *Verifier) reportEarliestCorruption(seq uint64, reason string) error {
-	if v.chainBroken {
+	if v.hashChainBroken {
 		return v.reportBrokenChain(true)
 	}
 	return v.recordCorruption(seq, reason)
@@ -147,9 +147,9 @@ func (v *Verifier) Finish() error {
 	switch {
 	case v.err != nil:
 		return v.err
-	case v.chainBroken:
+	case v.hashChainBroken:
 		return v.reportBrokenChain(true)
-	case len(v.pendingRootsBySize) > 0:
+	case len(v.expectedMerkleRootsByLogSize) > 0:
 		return v.recordCorruption(v.log.Size+1, "is missing: a checkpoint shows that the log was longer")
 	}
 	return nil

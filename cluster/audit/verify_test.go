@@ -98,7 +98,7 @@ func TestIntactLogPassesVerification(t *testing.T) {
 }
 
 // Flipping any single byte of any line must be attributed to that line.
-func TestFlippedByteIsAttributedToItsRecord(t *testing.T) {
+func TestVerifierIdentifiesRecordThatContainsFlippedByte(t *testing.T) {
 	_, lines, roots := buildLog(t, "tenant/acme", 5)
 	checkpoints := map[uint64]receipt.Hash{5: roots[4]}
 	for i := range lines {

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	fetchRetryDelay   = 5 * time.Second // pause before Run repeats a failed fetch
-	scanInterval      = time.Hour       // time between scans for missing, damaged and orphaned blobs
-	orphanGracePeriod = 24 * time.Hour  // how long an uploaded blob is kept if the cluster state never references it
+	fetchRetryDelay             = 5 * time.Second // pause before Run repeats a failed fetch
+	scanInterval                = time.Hour       // time between scans for missing, damaged and orphaned blobs
+	unreferencedBlobGracePeriod = 24 * time.Hour  // how long an uploaded blob is kept if the cluster state never references it
 )
 
 // Run keeps the directory in line with the cluster state until ctx ends. It fetches referenced
@@ -46,7 +46,7 @@ func (s *Store) Run(ctx context.Context, changed <-chan struct{}) {
 		previous = referenced
 
 		// A scan continues until no blob is due for verification.
-		scan = scan && s.verifyNextDueBlob(ctx, referenced)
+		scan = scan && s.verifyNextBlobDueForChecksum(ctx, referenced)
 		if scan {
 			continue
 		}
@@ -84,7 +84,7 @@ func (s *Store) deleteUnreferenced(previous map[string]Item, deleteOrphans bool)
 			if err != nil || d.IsDir() || !transport.IsDigest(path.Base(p)) {
 				return nil
 			}
-			if info, err := d.Info(); err == nil && time.Since(info.ModTime()) > max(orphanGracePeriod, s.cfg.Retention) {
+			if info, err := d.Info(); err == nil && time.Since(info.ModTime()) > max(unreferencedBlobGracePeriod, s.cfg.Retention) {
 				candidates = append(candidates, p)
 			}
 			return nil
@@ -168,9 +168,9 @@ func (s *Store) Missing() []string {
 	return slices.Compact(names)
 }
 
-// verifyNextDueBlob verifies one blob that is due for verification and calls MarkDamaged if the content
+// verifyNextBlobDueForChecksum verifies one blob that is due for verification and calls MarkDamaged if the content
 // does not match its SHA-256. It returns false if no blob was due.
-func (s *Store) verifyNextDueBlob(ctx context.Context, referenced map[string]Item) bool {
+func (s *Store) verifyNextBlobDueForChecksum(ctx context.Context, referenced map[string]Item) bool {
 	for name, item := range referenced {
 		file := filepath.Join(s.cfg.Dir, name)
 		info, err := os.Stat(file)

@@ -25,11 +25,11 @@ import (
 
 // testCluster is three nodes with one Store each, connected by real transports.
 type testCluster struct {
-	network  *testNetwork
-	dirs     map[string]string
-	stores   map[string]*Store
-	state    fakeClusterState
-	spaceErr error // result of CheckSpace
+	network      *testNetwork
+	dirs         map[string]string
+	stores       map[string]*Store
+	state        fakeClusterState
+	diskSpaceErr error // result of CheckSpace
 }
 
 // fakeClusterState stands in for the cluster state: it lists the referenced blobs.
@@ -67,7 +67,7 @@ func newTestCluster(t *testing.T) *testCluster {
 		tc.dirs[id] = t.TempDir()
 		tc.stores[id] = Open(Config{
 			Class: "plugins", Node: id, Dir: tc.dirs[id], Mode: 0o500, ScrubInterval: time.Hour, Referenced: tc.state.listReferenced, OwnerAllowed: tc.state.ownerAllowed,
-			Transport: tc.network.start(id), Members: func() []string { return members }, CheckSpace: func(int64) error { return tc.spaceErr },
+			Transport: tc.network.start(id), Members: func() []string { return members }, CheckSpace: func(int64) error { return tc.diskSpaceErr },
 		})
 		tc.stores[id].Register()
 	}
@@ -258,7 +258,7 @@ func TestUnreferencedBlobIsDeletedAfterGracePeriod(t *testing.T) {
 			after   time.Duration
 			current bool
 			there   bool
-		}{{orphanGracePeriod - time.Minute, true, true}, {2 * time.Hour, false, true}, {scanInterval, true, false}} {
+		}{{unreferencedBlobGracePeriod - time.Minute, true, true}, {2 * time.Hour, false, true}, {scanInterval, true, false}} {
 			current.Store(c.current)
 			time.Sleep(c.after)
 			synctest.Wait()
@@ -270,7 +270,7 @@ func TestUnreferencedBlobIsDeletedAfterGracePeriod(t *testing.T) {
 }
 
 // Owners do not share blobs, and a deleted owner's blobs are neither stored nor fetched again.
-func TestBlobsAreIsolatedByOwner(t *testing.T) {
+func TestBlobsOfDifferentOwnersAreStoredAndDeletedSeparately(t *testing.T) {
 	tc := newTestCluster(t)
 	content := strings.Repeat("secret ", 1000)
 	digest, size, err := tc.stores["n2"].Put("acme", 7000, strings.NewReader(content))
@@ -313,8 +313,8 @@ func TestFailedPutLeavesNoFile(t *testing.T) {
 func TestFetchFailsWhenDiskIsFull(t *testing.T) {
 	tc := newTestCluster(t)
 	digest, _ := tc.addBlob(t, "n2", "good ")
-	tc.spaceErr = errors.New("the disk is full")
-	if err := tc.stores["n1"].fetch(t.Context(), digest, 4<<20); !errors.Is(err, tc.spaceErr) {
+	tc.diskSpaceErr = errors.New("the disk is full")
+	if err := tc.stores["n1"].fetch(t.Context(), digest, 4<<20); !errors.Is(err, tc.diskSpaceErr) {
 		t.Errorf("%v", err)
 	}
 	tc.checkFiles(t, "n1", nil)

@@ -15,10 +15,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster"
 )
 
-// stabilityPeriod is how long a new member must stay caught up before it can become a voter
+// caughtUpTimeBeforePromotion is how long a new member must stay caught up before it can become a voter
 // (Config.StableFor). It is shorter than the default, because every scenario waits for it while the cluster
 // forms.
-const stabilityPeriod = 3 * time.Second
+const caughtUpTimeBeforePromotion = 3 * time.Second
 
 // Cluster is a set of nodes on one Network. Its methods must be called from one goroutine.
 type Cluster struct {
@@ -64,7 +64,7 @@ func (c *Cluster) Start(id string, join bool) error {
 	}
 	stream := c.Net.Listen(id)
 	p, err := cluster.Open(context.Background(), cluster.Config{
-		NodeID: id, Dir: n.dir, Stream: stream, Join: join, StableFor: stabilityPeriod,
+		NodeID: id, Dir: n.dir, Stream: stream, Join: join, StableFor: caughtUpTimeBeforePromotion,
 		Forward: func(ctx context.Context, leader string, raw []byte) (cluster.ForwardResult, error) {
 			return c.forward(ctx, id, leader, raw)
 		},

@@ -69,13 +69,13 @@ func (s *scenario) onLeader(do func(context.Context, *cluster.Node) error) error
 	return do(ctx, leader)
 }
 
-func (s *scenario) membershipStepVerbs() map[string]stepVerb {
-	change := func(do func(l *cluster.Node, ctx context.Context, id string) error) stepVerb {
-		return stepVerb{1, func(a []string) error {
+func (s *scenario) membershipCommands() map[string]scenarioCommand {
+	change := func(do func(l *cluster.Node, ctx context.Context, id string) error) scenarioCommand {
+		return scenarioCommand{1, func(a []string) error {
 			return s.onLeader(func(ctx context.Context, l *cluster.Node) error { return do(l, ctx, a[0]) })
 		}}
 	}
-	return map[string]stepVerb{
+	return map[string]scenarioCommand{
 		"add":     change((*cluster.Node).AddNonvoter),
 		"promote": change((*cluster.Node).Promote),
 		"demote":  change((*cluster.Node).Demote),

@@ -26,9 +26,9 @@ type proposalLog struct {
 	ackedEpochs         []bulkhead.Epoch // results of the acknowledged commands
 	unknownOutcomeCount int              // number of commands whose outcome stayed unknown
 
-	// recordsAllCommands is true if every command since the tenant was created is recorded here, so that check
+	// hasCompleteHistory is true if every command since the tenant was created is recorded here, so that check
 	// can compare their number with the final epoch. Restoring a snapshot clears it.
-	recordsAllCommands bool
+	hasCompleteHistory bool
 }
 
 func newProposalLog() *proposalLog { return &proposalLog{} }
@@ -45,7 +45,7 @@ func (l *proposalLog) reset() {
 	defer l.mu.Unlock()
 	l.ackedEpochs = nil
 	l.unknownOutcomeCount = 0
-	l.recordsAllCommands = false
+	l.hasCompleteHistory = false
 }
 
 // check verifies the recorded outcomes against the tenant's final epoch.
@@ -61,7 +61,7 @@ func (l *proposalLog) check(final bulkhead.Epoch) error {
 			return fmt.Errorf("epoch %d was acknowledged, the state is at %d", e, final)
 		}
 	}
-	if !l.recordsAllCommands {
+	if !l.hasCompleteHistory {
 		return nil // after a restore, the recorded outcomes lack the earlier commands
 	}
 	if n := uint64(len(l.ackedEpochs)); uint64(final) < n || uint64(final) > n+uint64(l.unknownOutcomeCount) {
@@ -81,7 +81,7 @@ func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
 		return nil
 	}
 	s.proposals.mu.Lock()
-	s.proposals.recordsAllCommands = true
+	s.proposals.hasCompleteHistory = true
 	s.proposals.mu.Unlock()
 	_, err := n.ProposeID(ctx, "the-tenant", &command.Apply{Upsert: []manifest.Object{
 		{

@@ -106,7 +106,7 @@ func (s *scenario) runStep(line string) (failed error) {
 	if mustFail {
 		words = words[1:]
 	}
-	err := s.runVerb(words[0], words[1:])
+	err := s.runCommand(words[0], words[1:])
 	switch {
 	case mustFail && err == nil:
 		return errors.New("the step succeeded but should have failed")
@@ -118,8 +118,8 @@ func (s *scenario) runStep(line string) (failed error) {
 	return err
 }
 
-// runVerb replaces the aliases in args with node IDs and runs the verb.
-func (s *scenario) runVerb(verb string, args []string) error {
+// runCommand replaces the aliases in args with node IDs and runs the verb.
+func (s *scenario) runCommand(verb string, args []string) error {
 	if verb == "let" {
 		return s.defineAliases(args)
 	}
@@ -129,7 +129,7 @@ func (s *scenario) runVerb(verb string, args []string) error {
 			args[i] = id
 		}
 	}
-	verbs := s.verbs()
+	verbs := s.commandsByName()
 	fn, ok := verbs[verb]
 	if !ok {
 		return fmt.Errorf("no such verb; there are %s", slices.Sorted(maps.Keys(verbs)))
@@ -140,14 +140,14 @@ func (s *scenario) runVerb(verb string, args []string) error {
 	return fn.run(args)
 }
 
-// stepVerb is one kind of scenario step.
-type stepVerb struct {
+// scenarioCommand is one kind of scenario step.
+type scenarioCommand struct {
 	minArgs int // minimum number of arguments
 	run     func(args []string) error
 }
 
-func (s *scenario) verbs() map[string]stepVerb {
-	all := map[string]stepVerb{
+func (s *scenario) commandsByName() map[string]scenarioCommand {
+	all := map[string]scenarioCommand{
 		"form":    {1, s.formCluster},
 		"up":      {1, func(a []string) error { return s.Start(a[0], false) }},
 		"join":    {1, func(a []string) error { return s.Start(a[0], true) }},
@@ -164,12 +164,12 @@ func (s *scenario) verbs() map[string]stepVerb {
 		"end":     {0, func([]string) error { s.endLoad(); return nil }},
 		"revoke":  {2, s.revokeKey},
 	}
-	maps.Copy(all, s.networkVerbs())
-	maps.Copy(all, s.membershipStepVerbs())
+	maps.Copy(all, s.networkCommands())
+	maps.Copy(all, s.membershipCommands())
 	return all
 }
 
-func (s *scenario) networkVerbs() map[string]stepVerb {
+func (s *scenario) networkCommands() map[string]scenarioCommand {
 	each := func(id string, cut func(other string)) {
 		for _, other := range s.IDs() {
 			if other != id {
@@ -177,7 +177,7 @@ func (s *scenario) networkVerbs() map[string]stepVerb {
 			}
 		}
 	}
-	return map[string]stepVerb{
+	return map[string]scenarioCommand{
 		"isolate": {1, func(a []string) error {
 			each(a[0], func(o string) { s.Net.Cut(a[0], o); s.Net.Cut(o, a[0]) })
 			return nil

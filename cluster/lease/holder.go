@@ -52,12 +52,12 @@ type Holder struct {
 	cfg             HolderConfig
 	computeLeaseEnd func(sent, responded time.Duration) time.Duration // computes the end of a granted lease; tests replace it
 
-	transitionLock chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
-	held           atomic.Bool           // written only while transitionLock is held
-	deadlineNanos  atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while transitionLock is held
-	lastErr        atomic.Pointer[error] // error of the latest renewal
-	renewNow       chan struct{}         // signaled by RenewNow
-	lastGrantEnd   time.Duration         // end of the latest lease that the leader granted; guarded by transitionLock
+	acquireOrLoseLock   chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
+	held                atomic.Bool           // written only while acquireOrLoseLock is held
+	deadlineNanos       atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while acquireOrLoseLock is held
+	lastErr             atomic.Pointer[error] // error of the latest renewal
+	renewNow            chan struct{}         // signaled by RenewNow
+	lastGrantedDeadline time.Duration         // end of the latest lease that the leader granted; guarded by acquireOrLoseLock
 }
 
 // NewHolder returns a Holder without a lease; Run acquires one.
@@ -78,7 +78,7 @@ func NewHolder(cfg HolderConfig) (*Holder, error) {
 		cfg.IsSoleMember = func() bool { return false }
 	}
 	return &Holder{
-		cfg: cfg, transitionLock: make(chan struct{}, 1), renewNow: make(chan struct{}, 1),
+		cfg: cfg, acquireOrLoseLock: make(chan struct{}, 1), renewNow: make(chan struct{}, 1),
 		computeLeaseEnd: func(sent, _ time.Duration) time.Duration { return sent + TTL },
 	}, nil
 }
@@ -184,8 +184,8 @@ func (h *Holder) renewOnce(ctx context.Context) error {
 
 // withLock runs f while holding h.transitionLock.
 func (h *Holder) withLock(f func()) {
-	h.transitionLock <- struct{}{}
-	defer func() { <-h.transitionLock }()
+	h.acquireOrLoseLock <- struct{}{}
+	defer func() { <-h.acquireOrLoseLock }()
 	f()
 }
 
@@ -198,7 +198,7 @@ func (h *Holder) reconcileLease() {
 	case sole && h.Deadline() != noDeadline:
 		h.publishDeadline(noDeadline)
 	case !sole && h.Deadline() == noDeadline:
-		h.publishDeadline(h.lastGrantEnd)
+		h.publishDeadline(h.lastGrantedDeadline)
 	}
 
 	if h.held.Load() && h.cfg.Clock.Now() >= h.Deadline() {
@@ -222,7 +222,7 @@ func (h *Holder) acceptGrant(sent time.Duration) {
 	}
 	now := h.cfg.Clock.Now()
 	until := h.computeLeaseEnd(sent, now)
-	h.lastGrantEnd = max(h.lastGrantEnd, until)
+	h.lastGrantedDeadline = max(h.lastGrantedDeadline, until)
 	if until <= now || until <= h.Deadline() {
 		return
 	}

@@ -59,8 +59,8 @@ func (s *fakeNode) renew(ctx context.Context) error {
 	}
 }
 
-// transitions returns the recorded losses and acquisitions, without the routine renewals.
-func (s *fakeNode) transitions() []string {
+// leaseLossesAndAcquisitions returns the recorded losses and acquisitions, without the routine renewals.
+func (s *fakeNode) leaseLossesAndAcquisitions() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Compact(slices.DeleteFunc(slices.Clone(s.recordedCalls), func(l string) bool { return l == "renew" || l == "page" }))
@@ -116,7 +116,7 @@ func TestLeaseExpiresWhileRenewalsFailAndIsReacquiredAfterward(t *testing.T) {
 			t.Error("held after Run")
 		}
 		want := []string{"gained", "page 0", "lost", "gained", "page 0", "lost"}
-		if got := s.transitions(); !slices.Equal(got, want) {
+		if got := s.leaseLossesAndAcquisitions(); !slices.Equal(got, want) {
 			t.Errorf("transitions %q, want %q", got, want)
 		}
 	})
@@ -146,7 +146,7 @@ func TestSuspendedNodeKillsWorkersBeforeRenewing(t *testing.T) {
 }
 
 // A lease is measured from the time of the request, and a response after the timeout grants nothing.
-func TestLeaseIsMeasuredFromRequestTime(t *testing.T) {
+func TestLeaseDurationCountsFromWhenRenewalWasSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, h, _ := startHolder(t)
 		s.setRenewBehavior(nil, 400*time.Millisecond)
@@ -208,7 +208,7 @@ func TestLeaseHolderRequiresLeaseLostCallback(t *testing.T) {
 	}
 }
 
-func TestBootTimeIsMonotonic(t *testing.T) {
+func TestClockSinceBootNeverGoesBackward(t *testing.T) {
 	a := BootTime{}.Now()
 	if b := (BootTime{}).Now(); a <= 0 || b < a {
 		t.Errorf("boot time %v, then %v", a, b)

@@ -121,8 +121,8 @@ type simLeader struct {
 	replacedAt time.Duration // election time of its successor, as an offset from the start
 }
 
-// mutation disables one of the rules on which the safety property depends.
-type mutation struct {
+// injectedBug disables one of the rules on which the safety property depends.
+type injectedBug struct {
 	name         string
 	mutateHolder func(*Holder)
 	mutateTable  func(*Table)
@@ -138,14 +138,14 @@ func (w *simulation) randomDuration(n time.Duration) time.Duration {
 func (w *simulation) renew(ctx context.Context) error {
 	response := make(chan error, 1)
 	go func() {
-		time.Sleep(w.delay())
+		time.Sleep(w.randomNetworkDelay())
 		w.mu.Lock()
 		l := w.leader
 		w.mu.Unlock()
 		// The leader may be paused while the request waits in its socket.
 		l.clock.waitWhilePaused()
 		granted := l.table.RecordRenewal("n1", "boot", l.clock.read())
-		time.Sleep(w.delay())
+		time.Sleep(w.randomNetworkDelay())
 		if granted {
 			response <- nil
 		} else {
@@ -161,7 +161,7 @@ func (w *simulation) renew(ctx context.Context) error {
 	}
 }
 
-func (w *simulation) delay() time.Duration {
+func (w *simulation) randomNetworkDelay() time.Duration {
 	switch w.randomDuration(20) {
 	case 0:
 		return w.randomDuration(5 * time.Second) // longer than the timeout, but the message still arrives
@@ -206,7 +206,7 @@ func (w *simulation) checkSafety(l *simLeader) {
 
 // simulate runs a simulation of one virtual minute. It returns the violations and how often the lease
 // was reported as expired and was lost.
-func simulate(t *testing.T, seed uint64, v mutation) (errs []string, calls, losses int) {
+func simulate(t *testing.T, seed uint64, v injectedBug) (errs []string, calls, losses int) {
 	synctest.Test(t, func(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		start := time.Now()
@@ -237,7 +237,7 @@ func simulate(t *testing.T, seed uint64, v mutation) (errs []string, calls, loss
 
 // electLeaders schedules a new leader every few seconds. The node's requests keep reaching the old
 // leader for a random time after each election.
-func (w *simulation) electLeaders(ctx context.Context, all *sync.WaitGroup, rnd *rand.Rand, start time.Time, v mutation) {
+func (w *simulation) electLeaders(ctx context.Context, all *sync.WaitGroup, rnd *rand.Rand, start time.Time, v injectedBug) {
 	next := func() *simLeader {
 		l := &simLeader{clock: newDriftingClock(rnd, start, rnd.IntN(2) == 0), table: NewTable()}
 		if v.mutateTable != nil {
@@ -296,7 +296,7 @@ func TestWorkersNeverServeAfterLeaseIsReportedExpired(t *testing.T) {
 	}
 	var calls, losses int
 	for seed := range runs {
-		errs, c, l := simulate(t, seed, mutation{})
+		errs, c, l := simulate(t, seed, injectedBug{})
 		if len(errs) > 0 {
 			t.Fatalf("seed %d: %s (and %d more)", seed, errs[0], len(errs)-1)
 		}
@@ -309,12 +309,12 @@ func TestWorkersNeverServeAfterLeaseIsReportedExpired(t *testing.T) {
 
 // The simulation must detect the removal of each safety rule.
 func TestSimulationDetectsBrokenSafetyRules(t *testing.T) {
-	for _, v := range []mutation{
+	for _, v := range []injectedBug{
 		{name: "the node counts from the response", mutateHolder: func(h *Holder) {
 			h.computeLeaseEnd = func(_, received time.Duration) time.Duration { return received + TTL }
 		}},
-		{name: "no margin", mutateTable: func(t *Table) { t.leaseDuration, t.assumedLeaseAfterElection = TTL, TTL }},
-		{name: "a new leader does not wait", mutateTable: func(t *Table) { t.assumedLeaseAfterElection = 0 }},
+		{name: "no margin", mutateTable: func(t *Table) { t.leaseDuration, t.assumedLeaseDurationAfterElection = TTL, TTL }},
+		{name: "a new leader does not wait", mutateTable: func(t *Table) { t.assumedLeaseDurationAfterElection = 0 }},
 		{name: "a leader grants without confirmation", mutateTable: func(t *Table) { t.leadershipConfirmationTTL = time.Hour }},
 		{name: "a late response revives the workers", mutateHolder: func(h *Holder) { h.cfg.OnLost = func() {} }},
 	} {

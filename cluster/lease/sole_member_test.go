@@ -18,7 +18,7 @@ type synctestNode struct {
 func (n *synctestNode) Now() time.Duration   { return time.Hour + time.Since(n.start) }
 func (n *synctestNode) SetDeadline(ns int64) { n.deadline.Store(ns) }
 
-func TestSoleMemberNeedsNoRenewalsUntilAnotherNodeJoins(t *testing.T) {
+func TestOnlyNodeOfClusterNeedsNoLeaseRenewalsUntilAnotherJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var joined, leaderResponds atomic.Bool
 		var losses atomic.Int32

@@ -8,9 +8,9 @@ import (
 // Table is the leader's in-memory record of all nodes' leases. It is safe for concurrent use. All
 // times must come from the same Clock.
 type Table struct {
-	leaseDuration             time.Duration // duration of a granted lease as the leader counts it
-	leadershipConfirmationTTL time.Duration // how long leases may be granted after a majority confirmed the leadership
-	assumedLeaseAfterElection time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
+	leaseDuration                     time.Duration // duration of a granted lease as the leader counts it
+	leadershipConfirmationTTL         time.Duration // how long leases may be granted after a majority confirmed the leadership
+	assumedLeaseDurationAfterElection time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
 
 	mu                    sync.Mutex
 	isLeader              bool
@@ -29,10 +29,10 @@ type renewal struct {
 // NewTable returns a table that grants nothing until Reset.
 func NewTable() *Table {
 	return &Table{
-		leaseDuration:             TTL + Margin,
-		leadershipConfirmationTTL: ConfirmationTTL,
-		assumedLeaseAfterElection: TTL + Margin,
-		renewalsByNode:            map[string]renewal{},
+		leaseDuration:                     TTL + Margin,
+		leadershipConfirmationTTL:         ConfirmationTTL,
+		assumedLeaseDurationAfterElection: TTL + Margin,
+		renewalsByNode:                    map[string]renewal{},
 	}
 }
 
@@ -104,7 +104,7 @@ func (t *Table) expiresAt(node string) time.Duration {
 	r, ok := t.renewalsByNode[node]
 	switch {
 	case !ok:
-		return t.resetAt + t.assumedLeaseAfterElection
+		return t.resetAt + t.assumedLeaseDurationAfterElection
 	case r.released:
 		return r.renewedAt
 	}

@@ -17,8 +17,8 @@ type Claim struct {
 // requests for GPU slices.
 func RejectionReason(n Node, t Tenant) string { return (&nodeState{Node: n}).rejectionReason(&t) }
 
-// fitsGPUClaims reports whether the node has allocated, or could allocate, every GPU slice that the tenant requests.
-func (n *nodeState) fitsGPUClaims(t *Tenant) bool {
+// hasRoomForRequestedGPUSlices reports whether the node has allocated, or could allocate, every GPU slice that the tenant requests.
+func (n *nodeState) hasRoomForRequestedGPUSlices(t *Tenant) bool {
 	_, all := n.allocateGPUClaims(t)
 	return all
 }

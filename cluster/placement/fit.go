@@ -16,17 +16,17 @@ import (
 
 // planner is a working copy of an Input that is updated as decisions are made.
 type planner struct {
-	nodes       []*nodeState // sorted by ID
-	byID        map[string]*nodeState
-	tenants     []Tenant // sorted by ID
-	totalWeight float64  // sum of the load weights of all tenants; see tenantLoadWeight
+	nodes           []*nodeState // sorted by ID
+	byID            map[string]*nodeState
+	tenants         []Tenant // sorted by ID
+	totalLoadWeight float64  // sum of the load weights of all tenants; see tenantLoadWeight
 }
 
 // nodeState is a node together with the totals of the tenants assigned to it.
 type nodeState struct {
 	Node
 	reserved     command.Capacity // sum of the tenants' reservations
-	weight       float64          // total load of the node's tenants; see tenantLoadWeight
+	loadWeight   float64          // total load of the node's tenants; see tenantLoadWeight
 	replicaCount int              // number of journal replicas on the node
 }
 
@@ -41,7 +41,7 @@ func newPlanner(f Input) *planner {
 	pl.tenants = slices.SortedFunc(slices.Values(f.Tenants), func(x, y Tenant) int { return cmp.Compare(x.ID, y.ID) })
 	for i := range pl.tenants {
 		t := &pl.tenants[i]
-		pl.totalWeight += tenantLoadWeight(t)
+		pl.totalLoadWeight += tenantLoadWeight(t)
 		if p := pl.byID[t.Assigned]; p != nil {
 			p.adjustResourceTotals(t, 1)
 		}
@@ -65,7 +65,7 @@ func tenantLoadWeight(t *Tenant) float64 {
 func (n *nodeState) adjustResourceTotals(t *Tenant, sign int64) {
 	n.reserved.MemoryBytes += sign * t.Reserve.MemoryBytes
 	n.reserved.CPUMilli += sign * t.Reserve.CPUMilli
-	n.weight += float64(sign) * tenantLoadWeight(t)
+	n.loadWeight += float64(sign) * tenantLoadWeight(t)
 	if sign > 0 {
 		n.Allocations, _ = n.allocateGPUClaims(t)
 	} else {
@@ -163,7 +163,7 @@ func (pl *planner) candidates(t *Tenant) (eligible []*nodeState, reason string) 
 // chooseNode returns the best node for the tenant among the eligible nodes.
 func (pl *planner) chooseNode(t *Tenant, eligible []*nodeState) *nodeState {
 	eligible = filterPreferred(eligible, (*nodeState).hasDiskSpace)
-	eligible = filterPreferred(eligible, func(p *nodeState) bool { return p.fitsGPUClaims(t) })
+	eligible = filterPreferred(eligible, func(p *nodeState) bool { return p.hasRoomForRequestedGPUSlices(t) })
 	eligible = nodesWithUpToDateReplica(t, filterPreferred(eligible, (*nodeState).isStable))
 	return slices.MaxFunc(eligible, func(x, y *nodeState) int {
 		return cmp.Or(cmp.Compare(pl.scoreNode(x, t), pl.scoreNode(y, t)),
@@ -204,7 +204,7 @@ func nodesWithUpToDateReplica(t *Tenant, eligible []*nodeState) []*nodeState {
 // than it can gain by another. The node's load is compared with the load of the whole
 // cluster, so without reservations the least loaded node wins.
 func (pl *planner) scoreNode(p *nodeState, t *Tenant) float64 {
-	score := math.Pow(10, freeFraction(p.weight+tenantLoadWeight(t), pl.totalWeight+tenantLoadWeight(t)))
+	score := math.Pow(10, freeFraction(p.loadWeight+tenantLoadWeight(t), pl.totalLoadWeight+tenantLoadWeight(t)))
 	score += math.Pow(10, freeFraction(float64(p.reserved.MemoryBytes+t.Reserve.MemoryBytes), float64(p.Capacity.MemoryBytes)))
 	score += math.Pow(10, freeFraction(float64(p.reserved.CPUMilli+t.Reserve.CPUMilli), float64(p.Capacity.CPUMilli)))
 	// Round, so that ties do not depend on the order in which the weights were summed.

@@ -64,7 +64,7 @@ func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 	var list []*Tenant
 	for i := range pl.tenants {
 		t := &pl.tenants[i]
-		if p := pl.byID[t.Assigned]; p != nil && p.Alive && (p.Full || p.mustEvict(t) || !p.fitsGPUClaims(t)) {
+		if p := pl.byID[t.Assigned]; p != nil && p.Alive && (p.Full || p.mustEvict(t) || !p.hasRoomForRequestedGPUSlices(t)) {
 			list = append(list, t)
 		}
 	}
@@ -74,7 +74,7 @@ func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 		if from := pl.byID[t.Assigned]; !from.mustEvict(t) {
 			// The move is optional, so consider only nodes that solve the tenant's problem.
 			eligible = slices.DeleteFunc(eligible, func(p *nodeState) bool {
-				improves := from.Full || p.fitsGPUClaims(t)
+				improves := from.Full || p.hasRoomForRequestedGPUSlices(t)
 				return p.Full || !improves
 			})
 			if len(eligible) == 0 {

@@ -27,7 +27,7 @@ func replicas(nodes ...string) (list []command.Replica) {
 	return list
 }
 
-func TestPlanRespectsNodeHealthAndConstraints(t *testing.T) {
+func TestTenantPlacementRespectsNodeHealthAndConstraints(t *testing.T) {
 	all := replicas("n1", "n2", "n3")
 	for _, c := range []struct {
 		name   string
@@ -141,7 +141,7 @@ func TestUnplaceableTenantKeepsItsAssignment(t *testing.T) {
 	}
 }
 
-func TestRelocateMovesIdleTenantsFirst(t *testing.T) {
+func TestIdleTenantsAreRelocatedBeforeBusyOnes(t *testing.T) {
 	f := Input{Nodes: threeNodes(), Tenants: []Tenant{
 		{ID: "busy", Assigned: "n1", Busy: true, Load: 1},
 		{ID: "heavy", Assigned: "n1", Load: 9},
@@ -233,7 +233,7 @@ func TestInitialVotersAreSpreadOverHealthyNodes(t *testing.T) {
 }
 
 // A voter counts as missing whether or not a replacement exists. A node that is down keeps its replica.
-func TestUnderReplicatedCountsMissingVoters(t *testing.T) {
+func TestTenantsWithMissingVotersCountAsUnderReplicated(t *testing.T) {
 	all := replicas("n1", "n2", "n3")
 	for _, c := range []struct {
 		name   string
@@ -264,7 +264,7 @@ func TestUnderReplicatedCountsMissingVoters(t *testing.T) {
 	}
 }
 
-func TestRepairsAddLearnersForMissingVoters(t *testing.T) {
+func TestNonVotingReplicasAreAddedToReplaceLostVoters(t *testing.T) {
 	all := replicas("n1", "n2", "n3")
 	for _, c := range []struct {
 		name             string

@@ -51,8 +51,8 @@ func Imbalance(f Input) float64 {
 	nodes := newPlanner(f).healthyNodes()
 	var peak, sum float64
 	for _, p := range nodes {
-		peak = max(peak, p.weight)
-		sum += p.weight
+		peak = max(peak, p.loadWeight)
+		sum += p.loadWeight
 	}
 	if sum == 0 {
 		return 1
@@ -74,7 +74,7 @@ func rebalanceOnce(f Input) (command.Move, bool) {
 	if len(nodes) < 2 {
 		return command.Move{}, false
 	}
-	from := slices.MaxFunc(nodes, byWeight)
+	from := slices.MaxFunc(nodes, compareByLoad)
 	var best *Tenant
 	var target *nodeState
 	var worst float64
@@ -87,7 +87,7 @@ func rebalanceOnce(f Input) (command.Move, bool) {
 		if to == nil {
 			continue
 		}
-		if peak := max(from.weight-tenantLoadWeight(t), to.weight+tenantLoadWeight(t)); peak < from.weight &&
+		if peak := max(from.loadWeight-tenantLoadWeight(t), to.loadWeight+tenantLoadWeight(t)); peak < from.loadWeight &&
 			(best == nil || peak < worst) {
 			best = t
 			target = to
@@ -109,7 +109,7 @@ func (pl *planner) leastLoadedTarget(t *Tenant, from *nodeState) *nodeState {
 	if len(eligible) == 0 {
 		return nil
 	}
-	return slices.MinFunc(eligible, byWeight)
+	return slices.MinFunc(eligible, compareByLoad)
 }
 
-func byWeight(x, y *nodeState) int { return cmp.Compare(x.weight, y.weight) }
+func compareByLoad(x, y *nodeState) int { return cmp.Compare(x.loadWeight, y.loadWeight) }

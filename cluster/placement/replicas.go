@@ -14,7 +14,7 @@ func (pl *planner) chooseVoters(t *Tenant, owner *nodeState) []command.Replica {
 	others := slices.DeleteFunc(slices.Clone(pl.nodes), func(p *nodeState) bool { return p == owner || p.DiskID == "" })
 	slices.SortFunc(others, func(x, y *nodeState) int {
 		return cmp.Or(
-			cmp.Compare(newReplicaNodeRank(x), newReplicaNodeRank(y)),
+			cmp.Compare(rankNodeForNewReplica(x), rankNodeForNewReplica(y)),
 			cmp.Compare(x.replicaCount, y.replicaCount),
 			cmp.Compare(rendezvousHash(t.ID, y.ID), rendezvousHash(t.ID, x.ID)),
 		)
@@ -25,12 +25,12 @@ func (pl *planner) chooseVoters(t *Tenant, owner *nodeState) []command.Replica {
 		p.replicaCount++
 		voters = append(voters, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	}
-	slices.SortFunc(voters, byNode)
+	slices.SortFunc(voters, compareByNode)
 	return voters
 }
 
-// newReplicaNodeRank rates how suitable a node is for a new replica. Lower is better.
-func newReplicaNodeRank(p *nodeState) int {
+// rankNodeForNewReplica rates how suitable a node is for a new replica. Lower is better.
+func rankNodeForNewReplica(p *nodeState) int {
 	switch {
 	case p.Alive && !p.Silent && !p.Draining && !p.Full:
 		return 0
@@ -40,7 +40,7 @@ func newReplicaNodeRank(p *nodeState) int {
 	return 2
 }
 
-func byNode(x, y command.Replica) int { return cmp.Compare(x.Node, y.Node) }
+func compareByNode(x, y command.Replica) int { return cmp.Compare(x.Node, y.Node) }
 
 // Repairs returns the journals whose learners (new replicas that do not vote yet) must change to replace
 // missing replicas. A replica is missing if a voter's disk was wiped, its node was removed, or the cluster
@@ -65,15 +65,15 @@ func Repairs(f Input) (list []Repair) {
 func UnderReplicated(f Input) (tenants int) {
 	pl := newPlanner(f)
 	for i := range pl.tenants {
-		if t := &pl.tenants[i]; len(t.Voters) > 0 && (pl.countMissingVoters(t) > 0 || pl.isRepairing(t)) {
+		if t := &pl.tenants[i]; len(t.Voters) > 0 && (pl.countMissingVoters(t) > 0 || pl.hasReplicaUnderRepair(t)) {
 			tenants++
 		}
 	}
 	return tenants
 }
 
-// isRepairing reports whether the replica of one of the tenant's voters is being repaired.
-func (pl *planner) isRepairing(t *Tenant) bool {
+// hasReplicaUnderRepair reports whether the replica of one of the tenant's voters is being repaired.
+func (pl *planner) hasReplicaUnderRepair(t *Tenant) bool {
 	return slices.ContainsFunc(t.Voters, func(v command.Replica) bool {
 		return pl.replicaExists(v) && slices.Contains(t.Repairing, v.Node)
 	})
@@ -118,7 +118,7 @@ func (pl *planner) newLearners(t *Tenant, keep []command.Replica, n int) []comma
 	slices.SortFunc(free, func(x, y *nodeState) int {
 		// Prefer to rebuild a wiped voter's replica on the same node.
 		return cmp.Or(
-			cmp.Compare(existingVoterRank(t, y), existingVoterRank(t, x)),
+			cmp.Compare(oneIfAlreadyVoter(t, y), oneIfAlreadyVoter(t, x)),
 			cmp.Compare(x.replicaCount, y.replicaCount),
 			cmp.Compare(rendezvousHash(t.ID, y.ID), rendezvousHash(t.ID, x.ID)),
 		)
@@ -129,13 +129,13 @@ func (pl *planner) newLearners(t *Tenant, keep []command.Replica, n int) []comma
 		p.replicaCount++
 		list = append(list, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	}
-	slices.SortFunc(list, byNode)
+	slices.SortFunc(list, compareByNode)
 	return list
 }
 
-// existingVoterRank returns 1 if the node is one of the tenant's voters, even with an earlier disk, and 0
+// oneIfAlreadyVoter returns 1 if the node is one of the tenant's voters, even with an earlier disk, and 0
 // otherwise.
-func existingVoterRank(t *Tenant, p *nodeState) int {
+func oneIfAlreadyVoter(t *Tenant, p *nodeState) int {
 	if slices.ContainsFunc(t.Voters, func(r command.Replica) bool { return r.Node == p.ID }) {
 		return 1
 	}

@@ -46,9 +46,9 @@ func applyMoves(f *Input, moves []command.Move, from string) (others int) {
 	return others
 }
 
-// loadRatio returns the highest node load divided by its lower bound, which is the mean load or the
+// maxLoadRelativeToOptimum returns the highest node load divided by its lower bound, which is the mean load or the
 // load of the heaviest tenant.
-func loadRatio(f Input) float64 {
+func maxLoadRelativeToOptimum(f Input) float64 {
 	load := map[string]float64{}
 	var most, sum, heaviest float64
 	n := 0.0
@@ -69,7 +69,7 @@ func loadRatio(f Input) float64 {
 func TestLossAndReturnOfANodeMoveOnlyItsTenants(t *testing.T) {
 	for _, c := range []struct {
 		tenants        int
-		onThree, onTwo float64 // maximum loadRatio on three and two nodes; few tenants cannot be balanced as well
+		onThree, onTwo float64 // maximum maxLoadRelativeToOptimum on three and two nodes; few tenants cannot be balanced as well
 	}{{200, 1.01, 1.01}, {20, 1.1, 1.5}} {
 		var three, two float64
 		for seed := range uint64(20) {
@@ -79,14 +79,14 @@ func TestLossAndReturnOfANodeMoveOnlyItsTenants(t *testing.T) {
 				t.Fatalf("seed %d: %d placed, stuck %v", seed, len(moves), stuck)
 			}
 			applyMoves(&f, moves, "")
-			three = max(three, loadRatio(f))
+			three = max(three, maxLoadRelativeToOptimum(f))
 			lost := f.Nodes[seed%3].ID
 			f.Nodes[seed%3].Alive = false
 			moves, stuck = Plan(f)
 			if others := applyMoves(&f, moves, lost); others != 0 || len(stuck) > 0 {
 				t.Fatalf("seed %d: %d tenants of living nodes moved, stuck %v", seed, others, stuck)
 			}
-			two = max(two, loadRatio(f))
+			two = max(two, maxLoadRelativeToOptimum(f))
 			f.Nodes[seed%3].Alive = true
 			if moves, _ := Plan(f); len(moves) > 0 {
 				t.Fatalf("seed %d: %d moved when the node came back", seed, len(moves))
@@ -114,7 +114,7 @@ func TestIdleTenantsAreDistributedEvenly(t *testing.T) {
 	}
 }
 
-func TestPlanDoesNotDependOnInputOrder(t *testing.T) {
+func TestTenantPlacementDoesNotDependOnInputOrder(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 3))
 	f := randomInput(rnd, 5, 100)
 	want, _ := Plan(f)

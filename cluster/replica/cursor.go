@@ -45,14 +45,14 @@ func readHeader(f File, first uint64) (segment.Header, []byte, error) {
 // cursor reads a journal's groups (batches of records that were written together) in order from its files,
 // even while they are being written. It is not safe for concurrent use.
 type cursor struct {
-	dir          Dir
-	f            File
-	header       segment.Header
-	headerSector []byte        // sector that contains the segment's header
-	position     Point         // end of the group of records that was read last
-	lastGroup    segment.Group // the group of records that was read last
-	nextOffset   int64         // file offset of the next group of records
-	buf          []byte
+	dir             Dir
+	f               File
+	header          segment.Header
+	headerSector    []byte        // sector that contains the segment's header
+	position        Point         // end of the group of records that was read last
+	lastRecordGroup segment.Group // the group of records that was read last
+	nextOffset      int64         // file offset of the next group of records
+	buf             []byte
 }
 
 func (cur *cursor) Close() {
@@ -115,7 +115,7 @@ func (cur *cursor) seek(p Point) error {
 		return fmt.Errorf("%w: begins with record %d", ErrExpired, cur.position.Seq+1)
 	}
 	for cur.position.Seq < p.Seq {
-		if more, err := cur.skipGroup(p.Seq); err != nil || !more {
+		if more, err := cur.skipRecordGroup(p.Seq); err != nil || !more {
 			return errors.Join(fmt.Errorf("%w: no group ends with record %d", ErrPosition, p.Seq), err)
 		}
 	}
@@ -125,23 +125,23 @@ func (cur *cursor) seek(p Point) error {
 	return nil
 }
 
-// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the
+// lastBatchBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the
 // beginning of the journal if that is later.
-func (cur *cursor) lastBoundaryAtOrBefore(seq uint64) (Point, error) {
+func (cur *cursor) lastBatchBoundaryAtOrBefore(seq uint64) (Point, error) {
 	found, err := cur.openSegmentOf(seq)
 	if err != nil || !found {
 		return Point{}, err
 	}
 	for {
-		if more, err := cur.skipGroup(seq); err != nil || !more {
+		if more, err := cur.skipRecordGroup(seq); err != nil || !more {
 			return cur.position, err
 		}
 	}
 }
 
-// skipGroup moves past one group of records in the current segment. It returns false if there is none
+// skipRecordGroup moves past one group of records in the current segment. It returns false if there is none
 // that ends at or before limit.
-func (cur *cursor) skipGroup(limit uint64) (bool, error) {
+func (cur *cursor) skipRecordGroup(limit uint64) (bool, error) {
 	groups, err := cur.advance(limit, segment.MaxGroup, 1)
 	return groups > 0, err
 }
@@ -220,7 +220,7 @@ func (cur *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err er
 		return 0, nil
 	}
 	if maxGroups == 1 {
-		size = min(size, singleGroupReadBytes)
+		size = min(size, singleRecordGroupReadBytes)
 	}
 	have, err := cur.fillBuffer(size)
 	if err != nil {
@@ -231,7 +231,7 @@ func (cur *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err er
 		if errors.Is(err, segment.ErrForged) {
 			return n, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		if err != nil && maxGroups == 1 && size == singleGroupReadBytes {
+		if err != nil && maxGroups == 1 && size == singleRecordGroupReadBytes {
 			// The next group of records may be longer than the bytes that were read.
 			if have, err = cur.fillBuffer(min(int64(maxBytes), cur.header.Size-cur.nextOffset)); err != nil {
 				return n, err
@@ -245,13 +245,13 @@ func (cur *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err er
 		n++
 		have = have[g.Bytes:]
 		cur.nextOffset += g.Bytes
-		cur.position, cur.lastGroup = Point{g.Last, g.Chain}, g
+		cur.position, cur.lastRecordGroup = Point{g.Last, g.Chain}, g
 	}
 	return n, nil
 }
 
-// singleGroupReadBytes is how many bytes are read at once when the cursor skips only a single group of records.
-const singleGroupReadBytes = 8 << 10
+// singleRecordGroupReadBytes is how many bytes are read at once when the cursor skips only a single group of records.
+const singleRecordGroupReadBytes = 8 << 10
 
 // fillBuffer reads up to size bytes at cur.nextOffset into buf, after the space for a header.
 func (cur *cursor) fillBuffer(size int64) ([]byte, error) {

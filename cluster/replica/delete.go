@@ -20,15 +20,15 @@ func (st *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) er
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 
-	tr.ownerMu.Lock()
+	tr.primaryMu.Lock()
 	tr.failoverCompletedEpoch = 0
-	if tr.owner != nil {
-		tr.owner.stop(fmt.Errorf("%w: the tenant's data is destroyed", ErrFenced))
+	if tr.primary != nil {
+		tr.primary.stop(fmt.Errorf("%w: the tenant's data is destroyed", ErrFenced))
 	}
-	tr.ownerMu.Unlock()
+	tr.primaryMu.Unlock()
 
 	// A replica that a disk error has disabled can be deleted too: the state of its files no longer matters.
-	if err := errors.Join(tr.loadPromiseOnce(), tr.close()); err != nil && tr.poisonErr == nil {
+	if err := errors.Join(tr.loadPromiseOnce(), tr.close()); err != nil && tr.fatalDiskErr == nil {
 		return fmt.Errorf("delete replica of %s: %w", tenant, err)
 	}
 	p := epochPromise{epoch: max(tr.promise.epoch, epoch+1)}
@@ -38,6 +38,6 @@ func (st *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) er
 		}
 	}
 	tr.fencedEpoch, tr.localWriterEpoch = 0, 0
-	tr.lastErr = tr.poisonErr
+	tr.lastErr = tr.fatalDiskErr
 	return nil
 }

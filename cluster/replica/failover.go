@@ -22,8 +22,8 @@ type FailoverRequest struct {
 }
 
 const (
-	sealTimeout    = 5 * time.Second        // time limit for a quorum of replicas to promise to reject older epochs
-	sealRetryDelay = 200 * time.Millisecond // pause between attempts to reach a node
+	fenceQuorumTimeout = 5 * time.Second        // time limit for a quorum of replicas to promise to reject older epochs
+	fenceRetryDelay    = 200 * time.Millisecond // pause between attempts to reach a node
 )
 
 // Failover takes over a tenant's journal on this node. It makes a quorum of the voting replicas reject older
@@ -65,14 +65,14 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 	if err != nil {
 		return Position{}, err
 	}
-	local, err := tr.sealLocal(ctx, req.Epoch)
+	local, err := tr.fenceLocalReplica(ctx, req.Epoch)
 	if err != nil {
 		return Position{}, err
 	}
 	defer tr.release()
 
-	self := sealResult{voter: command.Replica{Node: st.cfg.Node, DiskID: st.diskID}, pos: local}
-	results, err := st.sealQuorum(ctx, req, self)
+	self := fenceResult{voter: command.Replica{Node: st.cfg.Node, DiskID: st.diskID}, pos: local}
+	results, err := st.fenceQuorum(ctx, req, self)
 	defer func() {
 		for _, result := range results {
 			if result.conn != nil {
@@ -84,7 +84,7 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 		return Position{}, err
 	}
 
-	slices.SortStableFunc(results, func(result, tr sealResult) int {
+	slices.SortStableFunc(results, func(result, tr fenceResult) int {
 		switch {
 		case st.prefersReplica(result.pos, tr.pos):
 			return -1
@@ -105,12 +105,12 @@ func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, e
 	return tr.handOverToWorker(req.Epoch, best)
 }
 
-// sealLocal makes this node's replica reject all epochs older than epoch and returns the local replica's
+// fenceLocalReplica makes this node's replica reject all epochs older than epoch and returns the local replica's
 // position. After success, the caller must call release.
-func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (Position, error) {
+func (tr *tenantReplica) fenceLocalReplica(ctx context.Context, epoch bulkhead.Epoch) (Position, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	if err := tr.promiseEpoch(ctx, epoch); err != nil {
+	if err := tr.rejectEpochsBefore(ctx, epoch); err != nil {
 		return Position{}, err
 	}
 	if tr.localWriterEpoch == epoch {
@@ -123,32 +123,32 @@ func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (P
 	return pos, err
 }
 
-// release ends a failover's use of the replica, which sealLocal registered. The replica's files are closed
+// release ends a failover's use of the replica, which fenceLocalReplica registered. The replica's files are closed
 // when no user is left.
 func (tr *tenantReplica) release() {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	tr.useCount--
-	if tr.useCount == 0 && tr.poisonErr == nil {
+	if tr.useCount == 0 && tr.fatalDiskErr == nil {
 		if err := tr.close(); err != nil {
 			tr.store.log.Warn("failed to close journal replica", zap.String("tenant", string(tr.tenant)), zap.Error(err))
 		}
 	}
 }
 
-// sealResult is a voter's response to Seal, the request to reject older epochs and report where its replica ends.
-type sealResult struct {
+// fenceResult is a voter's response to Seal, the request to reject older epochs and report where its replica ends.
+type fenceResult struct {
 	voter command.Replica
 	conn  *peerConn // nil for this node's own replica
 	pos   Position
 	err   error
 }
 
-// sealQuorum asks all voters concurrently to reject older epochs, and returns as soon as a quorum of healthy
+// fenceQuorum asks all voters concurrently to reject older epochs, and returns as soon as a quorum of healthy
 // replicas has agreed. It returns their results; the caller must close the connections.
-func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealResult) (counted []sealResult, err error) {
-	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
-	results := make(chan sealResult)
+func (st *Store) fenceQuorum(ctx context.Context, req FailoverRequest, self fenceResult) (counted []fenceResult, err error) {
+	ctx, cancel := context.WithTimeout(ctx, fenceQuorumTimeout)
+	results := make(chan fenceResult)
 	var requests sync.WaitGroup
 	defer func() {
 		cancel()
@@ -168,7 +168,7 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 		case v.Node == st.cfg.Node: // This voter's replica was on a disk that this node no longer has.
 			continue
 		default:
-			requests.Go(func() { results <- st.sealPeer(ctx, v, req) })
+			requests.Go(func() { results <- st.fencePeerReplica(ctx, v, req) })
 		}
 		asked++
 	}
@@ -176,7 +176,7 @@ func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealR
 	damaged := 0
 	var reasons []error
 	for range asked {
-		var result sealResult
+		var result fenceResult
 		select {
 		case result = <-results:
 		case <-ctx.Done():
@@ -220,30 +220,30 @@ func (st *Store) quorumError(need, have, damaged int, reasons []error) error {
 	return fmt.Errorf("%w: %d of the %d needed%s", cause, have, need, text)
 }
 
-// sealPeer makes the replica on another node reject epochs older than req.Epoch. It retries until it
+// fencePeerReplica makes the replica on another node reject epochs older than req.Epoch. It retries until it
 // succeeds, fails permanently, or ctx ends.
-func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverRequest) sealResult {
+func (st *Store) fencePeerReplica(ctx context.Context, to command.Replica, req FailoverRequest) fenceResult {
 	for {
 		conn, pos, err := st.dial(ctx, to, req.Tenant, req.Epoch)
 		if err == nil {
-			return sealResult{voter: to, conn: conn, pos: pos}
+			return fenceResult{voter: to, conn: conn, pos: pos}
 		}
 		if errors.Is(err, ErrFenced) || errors.Is(err, ErrWrongDisk) || errors.Is(err, ErrProtocol) || errors.Is(err, ErrPoisoned) {
-			return sealResult{voter: to, err: err}
+			return fenceResult{voter: to, err: err}
 		}
-		timer := time.NewTimer(sealRetryDelay)
+		timer := time.NewTimer(fenceRetryDelay)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 			timer.Stop()
-			return sealResult{voter: to, err: err}
+			return fenceResult{voter: to, err: err}
 		}
 	}
 }
 
 // catchUp makes this node's replica end at best, the position of the most advanced replica. It tries to copy
 // from the peers in results in turn, and the hash chain verifies that their records are the right ones.
-func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, local, best Position, results []sealResult) error {
+func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, local, best Position, results []fenceResult) error {
 	var errs []error
 	// Try every peer twice, because a failed truncation in the first pass may have emptied the local replica,
 	// which then has to be copied again.
@@ -290,7 +290,7 @@ func (tr *tenantReplica) positionUnlessFenced(epoch bulkhead.Epoch) (Position, e
 
 // pullFromPeer truncates the local replica where it diverges from the peer's replica and fetches the
 // missing records, up to best.
-func (tr *tenantReplica) pullFromPeer(epoch bulkhead.Epoch, local, best Position, from sealResult) error {
+func (tr *tenantReplica) pullFromPeer(epoch bulkhead.Epoch, local, best Position, from fenceResult) error {
 	dir, err := tr.store.fs.OpenDir(tr.store.cfg.Dir(tr.tenant), false)
 	if err != nil {
 		return fmt.Errorf("open journal directory: %w", err)
@@ -311,7 +311,7 @@ func (tr *tenantReplica) pullFromPeer(epoch bulkhead.Epoch, local, best Position
 		zap.Uint64("from", t.to.Seq), zap.Uint64("to", best.Seq))
 	if t.removeAll || local.Damaged || local.Point != at {
 		fetchLocal := func(p Point) (chunk, error) { return cur.readAfter(p, local.Seq) }
-		if _, err := saveTruncatedSuffix(dir, tr.store.cfg.Node, t, cur.lastBoundaryAtOrBefore, fetchLocal); err != nil {
+		if _, err := saveTruncatedSuffix(dir, tr.store.cfg.Node, t, cur.lastBatchBoundaryAtOrBefore, fetchLocal); err != nil {
 			return err
 		}
 		if err := tr.truncateLocal(epoch, t); err != nil {
@@ -367,7 +367,7 @@ func (tr *tenantReplica) handOverToWorker(epoch bulkhead.Epoch, best Position) (
 	if tr.promise.epoch != epoch {
 		return Position{}, &fencedError{tr.promise.epoch}
 	}
-	if err := tr.markComplete(best.Seq); err != nil {
+	if err := tr.markRepaired(best.Seq); err != nil {
 		return Position{}, err
 	}
 	pos, err := tr.position()
@@ -378,11 +378,11 @@ func (tr *tenantReplica) handOverToWorker(epoch bulkhead.Epoch, best Position) (
 		return Position{}, fmt.Errorf("%w: the local replica diverged during the failover", ErrDamaged)
 	}
 	if err := tr.close(); err != nil {
-		return Position{}, tr.poison(err)
+		return Position{}, tr.disableUntilRestart(err)
 	}
 	tr.localWriterEpoch = epoch
-	tr.ownerMu.Lock()
-	defer tr.ownerMu.Unlock()
+	tr.primaryMu.Lock()
+	defer tr.primaryMu.Unlock()
 	tr.failoverCompletedEpoch, tr.failoverPos = epoch, pos
 	return pos, nil
 }

@@ -24,26 +24,26 @@ type journal struct {
 	head          Point            // position after the last record
 	epoch         bulkhead.Epoch   // epoch in which the last record was written
 	oldestKeptSeq uint64           // sequence number of the first record that retention keeps
-	// retentionChangeSeq is the sequence number of the record that last moved the retention boundary
+	// lastRetentionUpdateSeq is the sequence number of the record that last moved the retention boundary
 	// (oldestKeptSeq), or of a later record. Segments before oldestKeptSeq are removed only once committedSeq,
-	// the last record known to be on a quorum, reaches retentionChangeSeq. Until then a truncation could still
+	// the last record known to be on a quorum, reaches lastRetentionUpdateSeq. Until then a truncation could still
 	// undo the change.
-	retentionChangeSeq, committedSeq uint64
-	syncedSeq                        uint64 // sequence number of the last durable record
-	dirty                            bool   // there are writes that have not been synced
-	base                             Point  // start of the replica while it has no segments
-	// first sequence number after the replica was last emptied; see epochPromise.resetSeq
-	resetSeq  uint64
-	damageErr error // why the records after head are unreadable; nil if the replica is intact
+	lastRetentionUpdateSeq, committedSeq uint64
+	syncedSeq                            uint64 // sequence number of the last durable record
+	dirty                                bool   // there are writes that have not been synced
+	base                                 Point  // start of the replica while it has no segments
+	// first sequence number after the replica was last emptied; see epochPromise.firstSeqAfterReset
+	firstSeqAfterReset uint64
+	damageErr          error // why the records after head are unreadable; nil if the replica is intact
 }
 
 // openJournal opens the replica in dir. It reads the newest segment and the headers of the others,
 // or every segment if deep is set. It removes a torn write left by a power failure and makes the
-// rest durable. resetSeq is the first record after the replica was last reset, or 0; segments
+// rest durable. firstSeqAfterReset is the first record after the replica was last reset, or 0; segments
 // before it may be missing. Damage is not an error: journal.damageErr is then set, the replica ends
 // at the last good record, and the files are left unchanged.
-func openJournal(dir Dir, s *preallocator, resetAt uint64, deep bool) (*journal, error) {
-	j := &journal{dir: dir, prealloc: s, resetSeq: resetAt}
+func openJournal(dir Dir, s *preallocator, resetAt uint64, verifyAllSegments bool) (*journal, error) {
+	j := &journal{dir: dir, prealloc: s, firstSeqAfterReset: resetAt}
 	firsts, err := listSegments(dir)
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func openJournal(dir Dir, s *preallocator, resetAt uint64, deep bool) (*journal,
 	if err == nil {
 		leftovers, err = j.readHeaders(firsts)
 	}
-	if err == nil && deep {
+	if err == nil && verifyAllSegments {
 		err = j.readAll()
 	}
 	if err != nil {
@@ -115,7 +115,7 @@ func (j *journal) readNewestSegment(first uint64) (unsynced, tornEnd int64, err 
 	if at == segment.SectorSize && first != 1 {
 		return 0, 0, fmt.Errorf("%w: segment %s has lost its first group", ErrDamaged, name)
 	}
-	unsynced, j.retentionChangeSeq = j.writeOffset, j.head.Seq
+	unsynced, j.lastRetentionUpdateSeq = j.writeOffset, j.head.Seq
 	if len(pending) > 0 {
 		unsynced = pending[0].off
 	}
@@ -139,7 +139,7 @@ func (j *journal) readHeaders(firsts []uint64) (leftovers []uint64, err error) {
 	oldestIndex := slices.Index(firsts, j.oldestKeptSeq)
 	gapAfterOldest := oldestIndex >= 0 && i > oldestIndex
 	oldestMissing := oldestIndex < 0 && j.oldestKeptSeq > 0
-	if (gapAfterOldest || oldestMissing) && firsts[i] != j.resetSeq {
+	if (gapAfterOldest || oldestMissing) && firsts[i] != j.firstSeqAfterReset {
 		return nil, errors.Join(fmt.Errorf("%w: segment before record %d is missing", ErrDamaged, firsts[i]), err)
 	}
 	return firsts[:i], nil
@@ -186,7 +186,7 @@ func (j *journal) findLastIntactRecord(firsts []uint64, cause error) error {
 	}
 	j.base = cur.position
 	j.head, _ = cur.skipToEnd()
-	j.epoch = cur.lastGroup.Epoch
+	j.epoch = cur.lastRecordGroup.Epoch
 	return nil
 }
 
@@ -229,16 +229,16 @@ func (j *journal) startPoint() Point {
 	return Point{j.segments[0].First - 1, j.segments[0].Chain}
 }
 
-// lastBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the
+// lastBatchBoundaryAtOrBefore returns the last boundary between groups of records at or before record seq, or the
 // start of the replica if that is later.
-func (j *journal) lastBoundaryAtOrBefore(seq uint64) (Point, error) {
+func (j *journal) lastBatchBoundaryAtOrBefore(seq uint64) (Point, error) {
 	seq = min(seq, j.head.Seq)
 	if base := j.startPoint(); seq <= base.Seq {
 		return base, nil
 	}
 	cur := cursor{dir: j.dir}
 	defer cur.Close()
-	return cur.lastBoundaryAtOrBefore(seq)
+	return cur.lastBatchBoundaryAtOrBefore(seq)
 }
 
 // append writes a chunk whose groups of records have epochs up to maxEpoch. The groups are durable after sync.
@@ -259,7 +259,7 @@ func (j *journal) append(c chunk, maxEpoch bulkhead.Epoch) error {
 			c.segmentFirstSeq, j.writeOffset)
 	}
 	h := &j.segments[len(j.segments)-1]
-	groups, err := parseGroups(h, c.prev, c.data, j.epoch, maxEpoch)
+	groups, err := parseRecordGroups(h, c.prev, c.data, j.epoch, maxEpoch)
 	if err != nil {
 		return err
 	}
@@ -307,7 +307,7 @@ func groupsWritableWithoutSync(groups []segment.Group, synced uint64) (n int, si
 // advance moves the end of the replica past the group of records g, which has just been written.
 func (j *journal) advance(g segment.Group) {
 	if g.Oldest != j.oldestKeptSeq {
-		j.retentionChangeSeq = g.Last
+		j.lastRetentionUpdateSeq = g.Last
 	}
 	j.head = Point{g.Last, g.Chain}
 	j.epoch, j.oldestKeptSeq = g.Epoch, g.Oldest
@@ -340,7 +340,7 @@ func (j *journal) sync() error {
 // removeExpired removes the segments that contain only records before j.oldestKeptSeq, once the record that
 // moved this retention boundary is stored by a quorum and so cannot be undone.
 func (j *journal) removeExpired() error {
-	if j.retentionChangeSeq > j.committedSeq {
+	if j.lastRetentionUpdateSeq > j.committedSeq {
 		return nil
 	}
 	n := 0

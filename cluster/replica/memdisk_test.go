@@ -15,9 +15,9 @@ import (
 // memDisk is an in-memory disk that simulates power failures. A failure loses a random subset of
 // the unsynced sectors and a random suffix of the unsynced directory operations.
 type memDisk struct {
-	mu         sync.Mutex
-	dirs       map[string]*memDir
-	delaysSync bool // makes Datasync on journal files flush only the sectors that were dirty at the previous call
+	mu              sync.Mutex
+	dirs            map[string]*memDir
+	syncLagsOneCall bool // makes Datasync on journal files flush only the sectors that were dirty at the previous call
 }
 
 type memDir struct {
@@ -33,10 +33,10 @@ type dirOp struct {
 }
 
 type memFile struct {
-	data           []byte
-	durable        []byte
-	dirtySectors   map[int]bool // sectors that have not been synced
-	delayedSectors map[int]bool // sectors that the next Datasync flushes if delaysSync is set
+	data                    []byte
+	durable                 []byte
+	dirtySectors            map[int]bool // sectors that have not been synced
+	sectorsAwaitingNextSync map[int]bool // sectors that the next Datasync flushes if syncLagsOneCall is set
 }
 
 func newMemDisk() *memDisk { return &memDisk{dirs: map[string]*memDir{}} }
@@ -267,9 +267,9 @@ func (o *memOpenFile) Allocate(size int64) error {
 
 func (o *memOpenFile) Datasync() error {
 	return o.h.do(func() error {
-		if o.h.v.d.delaysSync && o.h.dir == o.h.v.d.dirs["journal"] {
-			o.flush(o.f.delayedSectors)
-			o.f.delayedSectors = maps.Clone(o.f.dirtySectors)
+		if o.h.v.d.syncLagsOneCall && o.h.dir == o.h.v.d.dirs["journal"] {
+			o.flush(o.f.sectorsAwaitingNextSync)
+			o.f.sectorsAwaitingNextSync = maps.Clone(o.f.dirtySectors)
 			return nil
 		}
 		o.flush(o.f.dirtySectors)

@@ -18,26 +18,26 @@ const (
 	maxUnackedBytes     = 2 << 20          // maximum unacknowledged bytes per peer
 	stallTimeout        = 20 * time.Second // time without an acknowledgment after which a stream is closed
 	// pause before rereading records that the worker has announced but not yet written to disk
-	unwrittenDataRetryDelay = 20 * time.Millisecond
+	workerWritePollInterval = 20 * time.Millisecond
 )
 
 // peer tracks the replication of a journal from this node to one other node.
 type peer struct {
-	owner   *owner
+	primary *primary
 	replica command.Replica
 	cancel  context.CancelFunc
 	wake    chan struct{} // signaled when there is data to send or an acknowledgment has arrived
 
 	// Guarded by o.mu.
-	connected        bool
-	countsForQuorum  bool        // the replica has lost no records, so its acknowledgments count toward a quorum
-	ackedSeq         uint64      // sequence number of the last record that the replica has synced
-	unacked          []sentChunk // chunks that have not been acknowledged yet
-	sentSeq          uint64      // sequence number of the last record sent
-	unackedBytes     int         // total bytes of the unacknowledged chunks
-	markCompleteSent bool        // the peer has been told that its replica has all records again
-	lastProgress     time.Time   // time of the last acknowledgment, or of the first send after an idle period
-	err              error       // why the peer is disconnected
+	connected              bool
+	countsForQuorum        bool        // the replica has lost no records, so its acknowledgments count toward a quorum
+	ackedSeq               uint64      // sequence number of the last record that the replica has synced
+	unacked                []sentChunk // chunks that have not been acknowledged yet
+	sentSeq                uint64      // sequence number of the last record sent
+	unackedBytes           int         // total bytes of the unacknowledged chunks
+	repairConfirmationSent bool        // the peer has been told that its replica has all records again
+	lastProgress           time.Time   // time of the last acknowledgment, or of the first send after an idle period
+	err                    error       // why the peer is disconnected
 }
 
 // sentChunk records the last sequence number and the size of an unacknowledged chunk.
@@ -59,11 +59,11 @@ func (p *peer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := p.runSession(ctx)
-		p.owner.mu.Lock()
+		p.primary.mu.Lock()
 		p.connected, p.err = false, err
-		p.owner.mu.Unlock()
+		p.primary.mu.Unlock()
 		if errors.Is(err, ErrFenced) && ctx.Err() == nil {
-			p.owner.stop(err)
+			p.primary.stop(err)
 			return
 		}
 		switch {
@@ -81,7 +81,7 @@ func (p *peer) run(ctx context.Context) {
 // runSession keeps the peer's replica up to date over one stream, until the stream breaks or ctx
 // ends.
 func (p *peer) runSession(ctx context.Context) error {
-	o := p.owner
+	o := p.primary
 	conn, pos, err := o.store.dial(ctx, p.replica, o.cfg.Tenant, o.cfg.Epoch)
 	if err != nil {
 		return err
@@ -119,27 +119,27 @@ func (p *peer) runSession(ctx context.Context) error {
 
 // markConnected records that the peer is connected and that its replica matches this journal up to pos.
 func (p *peer) markConnected(pos Position) {
-	p.owner.mu.Lock()
-	defer p.owner.mu.Unlock()
+	p.primary.mu.Lock()
+	defer p.primary.mu.Unlock()
 	p.connected, p.err = true, nil
-	p.countsForQuorum, p.markCompleteSent = pos.countsTowardQuorum(), false
+	p.countsForQuorum, p.repairConfirmationSent = pos.countsTowardQuorum(), false
 	p.ackedSeq, p.sentSeq = pos.Seq, pos.Seq
 	p.unacked, p.unackedBytes = nil, 0
-	p.owner.advanceCommitLocked()
-	p.owner.notifyLocked()
+	p.primary.advanceCommitLocked()
+	p.primary.notifyLocked()
 }
 
 // truncateDivergence truncates the peer's replica so that it is a prefix of this journal. Before truncating, it
 // waits until the first record of the epoch is written: only then is it certain that the replica's
 // extra records are not part of the journal.
 func (p *peer) truncateDivergence(ctx context.Context, conn *peerConn, pos Position, cur *cursor) (Position, error) {
-	base, err := cur.lastBoundaryAtOrBefore(0)
+	base, err := cur.lastBatchBoundaryAtOrBefore(0)
 	if err != nil {
-		return pos, p.reportIfLocalDamage(err)
+		return pos, p.reportIfLocalReplicaCorrupt(err)
 	}
-	p.owner.mu.Lock()
-	head := p.owner.head
-	p.owner.mu.Unlock()
+	p.primary.mu.Lock()
+	head := p.primary.head
+	p.primary.mu.Unlock()
 	at, found, err := findCommonPoint(cur, extent{base, head}, conn, pos.extent())
 	if err != nil {
 		return pos, err
@@ -158,7 +158,7 @@ func (p *peer) truncateDivergence(ctx context.Context, conn *peerConn, pos Posit
 	}
 	suffixFile, err := saveTruncatedSuffix(cur.dir, p.replica.Node, t, conn.findPoint, conn.fetch)
 	if err == nil && suffixFile != "" {
-		err = waitTruncatedRecordsAccounted(ctx, cur.dir, suffixFile)
+		err = waitUntilTruncatedRecordsBilled(ctx, cur.dir, suffixFile)
 	}
 	if err != nil {
 		return pos, err
@@ -170,11 +170,11 @@ func (p *peer) truncateDivergence(ctx context.Context, conn *peerConn, pos Posit
 	return pos, err
 }
 
-// reportIfLocalDamage returns err, an error from reading this node's own replica. If err is
+// reportIfLocalReplicaCorrupt returns err, an error from reading this node's own replica. If err is
 // ErrDamaged, it first marks that replica as damaged.
-func (p *peer) reportIfLocalDamage(err error) error {
+func (p *peer) reportIfLocalReplicaCorrupt(err error) error {
 	if errors.Is(err, ErrDamaged) {
-		p.owner.replica.tryHandleDamage(p.owner, err)
+		p.primary.replica.tryHandleDamage(p.primary, err)
 	}
 	return err
 }
@@ -182,9 +182,9 @@ func (p *peer) reportIfLocalDamage(err error) error {
 // waitForFirstRecord blocks until the worker has written its first record since the failover.
 func (p *peer) waitForFirstRecord(ctx context.Context) error {
 	for {
-		p.owner.mu.Lock()
-		began, changed := p.owner.epochFirstSeq > 0, p.owner.changed
-		p.owner.mu.Unlock()
+		p.primary.mu.Lock()
+		began, changed := p.primary.epochFirstSeq > 0, p.primary.changed
+		p.primary.mu.Unlock()
 		if began {
 			return nil
 		}
@@ -199,11 +199,11 @@ func (p *peer) waitForFirstRecord(ctx context.Context) error {
 // sendLoop sends the records after the point at, and then new records as they are written.
 func (p *peer) sendLoop(ctx context.Context, conn *peerConn, cur *cursor, at Point) error {
 	for {
-		f, next, needFiles := p.nextFromMemory(at)
+		f, next, needFiles := p.nextFrameFromMemory(at)
 		if f == nil && needFiles {
 			var err error
-			if f, next, err = p.nextFromFiles(cur, at); err != nil {
-				return p.reportIfLocalDamage(fmt.Errorf("read local journal after record %d: %w", at.Seq, err))
+			if f, next, err = p.nextFrameFromFiles(cur, at); err != nil {
+				return p.reportIfLocalReplicaCorrupt(fmt.Errorf("read local journal after record %d: %w", at.Seq, err))
 			}
 		}
 		if f == nil {
@@ -219,16 +219,16 @@ func (p *peer) sendLoop(ctx context.Context, conn *peerConn, cur *cursor, at Poi
 	}
 }
 
-// nextFromMemory returns the next frame for a replica that ends at the point at, and the replica's
+// nextFrameFromMemory returns the next frame for a replica that ends at the point at, and the replica's
 // end after that frame. The frame is nil if there is nothing to send from memory; needFiles is
 // then true if the next records must be read from the files.
-func (p *peer) nextFromMemory(at Point) (f *frame, next Point, needFiles bool) {
-	o := p.owner
+func (p *peer) nextFrameFromMemory(at Point) (f *frame, next Point, needFiles bool) {
+	o := p.primary
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	caughtUp := o.epochFirstSeq > 0 && p.ackedSeq >= max(o.epochFirstSeq, o.committedSeq)
-	if !p.countsForQuorum && !p.markCompleteSent && caughtUp {
-		p.markCompleteSent = true
+	if !p.countsForQuorum && !p.repairConfirmationSent && caughtUp {
+		p.repairConfirmationSent = true
 		return &frame{typ: typeMarkComplete, seq: p.ackedSeq}, at, false
 	}
 	if at == o.head || p.unackedBytes >= maxUnackedBytes {
@@ -259,12 +259,12 @@ func (p *peer) recordSentLocked(last uint64, bytes int) {
 	p.unackedBytes += bytes
 }
 
-// nextFromFiles reads the next frame from this node's own files. The frame is nil if the
+// nextFrameFromFiles reads the next frame from this node's own files. The frame is nil if the
 // worker has announced records but not written them to disk yet.
-func (p *peer) nextFromFiles(cur *cursor, at Point) (*frame, Point, error) {
-	p.owner.mu.Lock()
-	limit, newest := p.owner.head.Seq, p.owner.newestSegmentSeq
-	p.owner.mu.Unlock()
+func (p *peer) nextFrameFromFiles(cur *cursor, at Point) (*frame, Point, error) {
+	p.primary.mu.Lock()
+	limit, newest := p.primary.head.Seq, p.primary.newestSegmentSeq
+	p.primary.mu.Unlock()
 	batch, err := cur.readAfter(at, limit)
 	if err == nil && len(batch.data) == 0 && cur.header.First < newest {
 		err = fmt.Errorf("%w: segment of record %d does not reach the next one", ErrDamaged, cur.header.First)
@@ -272,24 +272,24 @@ func (p *peer) nextFromFiles(cur *cursor, at Point) (*frame, Point, error) {
 	if err != nil || len(batch.data) == 0 {
 		return nil, at, err
 	}
-	p.owner.mu.Lock()
-	defer p.owner.mu.Unlock()
+	p.primary.mu.Lock()
+	defer p.primary.mu.Unlock()
 	p.recordSentLocked(cur.position.Seq, len(batch.data))
-	batch.committedSeq = p.owner.committedSeq
+	batch.committedSeq = p.primary.committedSeq
 	return &frame{typ: typeAppend, chunk: batch}, cur.position, nil
 }
 
-// wait blocks until there may be something to send, or at most for unwrittenDataRetryDelay if poll is set. It
+// wait blocks until there may be something to send, or at most for workerWritePollInterval if poll is set. It
 // returns an error if the peer has acknowledged nothing for stallTimeout.
 func (p *peer) wait(ctx context.Context, poll bool) error {
-	p.owner.mu.Lock()
+	p.primary.mu.Lock()
 	waiting, lastProgress := p.unackedBytes > 0, p.lastProgress
-	p.owner.mu.Unlock()
+	p.primary.mu.Unlock()
 	var timeout <-chan time.Time
 	if poll || waiting {
 		d := stallTimeout
 		if poll {
-			d = unwrittenDataRetryDelay
+			d = workerWritePollInterval
 		}
 		timer := time.NewTimer(d)
 		defer timer.Stop()
@@ -323,7 +323,7 @@ func (p *peer) receiveLoop(conn *peerConn) error {
 
 // handleResponse applies a typeAcked frame, or the typePosition frame that confirms typeMarkComplete.
 func (p *peer) handleResponse(f *frame) error {
-	o := p.owner
+	o := p.primary
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch f.typ {
@@ -338,7 +338,7 @@ func (p *peer) handleResponse(f *frame) error {
 		p.unacked = p.unacked[n:]
 		p.ackedSeq, p.lastProgress = max(p.ackedSeq, f.seq), time.Now()
 	case typePosition:
-		if !p.markCompleteSent || !f.position.countsTowardQuorum() {
+		if !p.repairConfirmationSent || !f.position.countsTowardQuorum() {
 			return fmt.Errorf("node %s: %w: unexpected Position frame", p.replica.Node, ErrProtocol)
 		}
 		p.countsForQuorum = true

@@ -159,7 +159,7 @@ func findCommonPoint(local *cursor, localExtent extent, conn *peerConn, peerExte
 		if p.Seq <= localExtent.base.Seq { // The point precedes the local journal, so there is nothing to read.
 			return p, p == localExtent.base, nil
 		}
-		q, err := local.lastBoundaryAtOrBefore(p.Seq)
+		q, err := local.lastBatchBoundaryAtOrBefore(p.Seq)
 		return p, p == q, err
 	}
 	if p, shared, err := compareAt(hi); err != nil || shared {

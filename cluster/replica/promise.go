@@ -18,17 +18,17 @@ import (
 //
 //	 0        4           12      13    16            24    28
 //	+--------+-----------+-------+------+-------------+-----+
-//	| "BHP1" | epoch (8) | flags | zero | resetSeq (8) | CRC |
+//	| "BHP1" | epoch (8) | flags | zero | firstSeqAfterReset (8) | CRC |
 //	+--------+-----------+-------+------+-------------+-----+
 type epochPromise struct {
 	epoch bulkhead.Epoch // requests of older epochs are rejected
-	// incomplete means that the replica has lost acknowledged records. It does not count toward a quorum until
+	// missingRecords means that the replica has lost acknowledged records. It does not count toward a quorum until
 	// the node that runs the tenant confirms that it has all records again.
-	incomplete bool
-	// resetSeq is the sequence number at which the replica restarted when all its records were last
+	missingRecords bool
+	// firstSeqAfterReset is the sequence number at which the replica restarted when all its records were last
 	// discarded, or 0 if that never happened. Segment files before this number are expected to be missing,
 	// so their absence is not reported as damage.
-	resetSeq uint64
+	firstSeqAfterReset uint64
 }
 
 const (
@@ -44,8 +44,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (p epochPromise) encode() []byte {
 	b := append(make([]byte, 0, promiseSize), promiseMagic...)
 	b = binary.BigEndian.AppendUint64(b, uint64(p.epoch))
-	b = append(b, packFlags(p.incomplete), 0, 0, 0)
-	b = binary.BigEndian.AppendUint64(b, p.resetSeq)
+	b = append(b, packFlags(p.missingRecords), 0, 0, 0)
+	b = binary.BigEndian.AppendUint64(b, p.firstSeqAfterReset)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 

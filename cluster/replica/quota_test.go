@@ -16,7 +16,7 @@ func TestPeersEnforceReplicaSizeLimit(t *testing.T) {
 		n.maxBytes = maxBytes
 		n.start()
 	}
-	o, err := tc.startOwner(0, OwnerConfig{})
+	o, err := tc.startPrimary(0, OwnerConfig{})
 	must(t, err)
 	for range 30 {
 		p := o.writer
@@ -26,8 +26,8 @@ func TestPeersEnforceReplicaSizeLimit(t *testing.T) {
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
 	for range 30 { // the worker stops deleting segments and does not wait for acknowledgements
-		tc.lastID++
-		must(t, o.writer.write([]uint64{tc.lastID}, 20<<10))
+		tc.lastRecordID++
+		must(t, o.writer.write([]uint64{tc.lastRecordID}, 20<<10))
 	}
 	for _, n := range tc.nodes[1:] {
 		n.waitForError(ErrLowSpace)

@@ -22,9 +22,9 @@ func (tc *testCluster) corruptOldestSegment(node int) {
 }
 
 // newReplicatedJournal returns three nodes that all store the same journal of several segments.
-func newReplicatedJournal(t *testing.T) (*testCluster, *testOwner) {
+func newReplicatedJournal(t *testing.T) (*testCluster, *testPrimary) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startOwner(0, OwnerConfig{})
+	o, err := tc.startPrimary(0, OwnerConfig{})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
@@ -70,7 +70,7 @@ func TestPrimaryWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
 	if !errors.Is(o.err, ErrDamaged) {
 		t.Errorf("Replicate returned %v", o.err)
 	}
-	o, err := tc.startOwner(0, OwnerConfig{})
+	o, err := tc.startPrimary(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n1"))
 	tc.requireSameSegments(0, 1)
@@ -84,7 +84,7 @@ func TestPrimaryStepsDownWhenItReadsDamagedSegmentForLaggingPeer(t *testing.T) {
 	tc := newTestCluster(t, 4)
 	voters := tc.voters()[:3]
 	updates := make(chan Replicas, 1)
-	o, err := tc.startOwner(0, OwnerConfig{Voters: voters, Updates: updates})
+	o, err := tc.startPrimary(0, OwnerConfig{Voters: voters, Updates: updates})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))

@@ -15,7 +15,7 @@ func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
 	if err != nil {
 		return err
 	}
-	groups, err := parseGroups(&h, c.prev, c.data[segment.SectorSize:], j.epoch, maxEpoch)
+	groups, err := parseRecordGroups(&h, c.prev, c.data[segment.SectorSize:], j.epoch, maxEpoch)
 	if err != nil {
 		return err
 	}
@@ -92,9 +92,9 @@ func (j *journal) installSegment(s *preallocatedFile, first uint64, data []byte)
 	return j.dir.Sync()
 }
 
-// parseGroups splits data into groups, the batches in which records are written. It returns ErrProtocol
+// parseRecordGroups splits data into groups, the batches in which records are written. It returns ErrProtocol
 // unless they are complete, continue from prev, and have nondecreasing epochs between minEpoch and maxEpoch.
-func parseGroups(h *segment.Header, prev Point, data []byte, minEpoch, maxEpoch bulkhead.Epoch) (groups []segment.Group, err error) {
+func parseRecordGroups(h *segment.Header, prev Point, data []byte, minEpoch, maxEpoch bulkhead.Epoch) (groups []segment.Group, err error) {
 	for len(data) > 0 {
 		g, err := segment.ParseGroup(h, prev.Hash, prev.Seq+1, data)
 		if err != nil {

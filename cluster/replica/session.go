@@ -29,10 +29,10 @@ type session struct {
 	replica  *tenantReplica
 	// the replica has accepted the session's epoch, and the session counts as a user that keeps the replica
 	// open
-	sealed             bool
-	needsAck           bool   // records have been appended but not yet acknowledged
-	damageCountAtStart int    // the replica's damage count when the session began, to detect damage found later
-	fetchCursor        cursor // read position after the previous Fetch
+	epochAccepted                 bool
+	needsAck                      bool   // records have been appended but not yet acknowledged
+	corruptionsFoundBeforeSession int    // the replica's damage count when the session began, to detect damage found later
+	fetchCursor                   cursor // read position after the previous Fetch
 }
 
 // HandleStream serves one stream from the node peer until it ends. It is the handler of
@@ -141,18 +141,18 @@ func (s *session) handle(ctx context.Context, f *frame) (*frame, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if f.typ == typeSeal {
-		return s.seal(ctx, f)
+		return s.fenceOlderEpochs(ctx, f)
 	}
-	if !s.sealed {
+	if !s.epochAccepted {
 		return nil, fmt.Errorf("%w: frame of type %d before Seal", ErrProtocol, f.typ)
 	}
-	if tr.poisonErr != nil {
-		return nil, tr.poisonErr
+	if tr.fatalDiskErr != nil {
+		return nil, tr.fatalDiskErr
 	}
 	if s.hello.epoch < tr.promise.epoch {
 		return nil, fmt.Errorf("%w: epoch %d is promised, but the request has epoch %d", ErrFenced, tr.promise.epoch, s.hello.epoch)
 	}
-	if s.damageCountAtStart != tr.damageCount {
+	if s.corruptionsFoundBeforeSession != tr.corruptionsFound {
 		return nil, fmt.Errorf("%w: found since the stream began", ErrDamaged)
 	}
 	if err := tr.open(); err != nil {
@@ -163,7 +163,7 @@ func (s *session) handle(ctx context.Context, f *frame) (*frame, error) {
 		s.needsAck = true
 		return nil, tr.recordError(tr.journal.append(f.chunk, s.hello.epoch))
 	case typeFindPoint:
-		p, err := tr.journal.lastBoundaryAtOrBefore(f.seq)
+		p, err := tr.journal.lastBatchBoundaryAtOrBefore(f.seq)
 		return &frame{typ: typePoint, seq: f.seq, point: p}, tr.recordError(err)
 	case typeFetch:
 		fetched, err := s.fetch(f.point)
@@ -171,22 +171,22 @@ func (s *session) handle(ctx context.Context, f *frame) (*frame, error) {
 	case typeTruncate:
 		return s.positionFrameOrError(tr.truncate(f.truncate))
 	case typeMarkComplete:
-		return s.positionFrameOrError(tr.markComplete(f.seq))
+		return s.positionFrameOrError(tr.markRepaired(f.seq))
 	}
 	return nil, fmt.Errorf("%w: frame of type %d", ErrProtocol, f.typ)
 }
 
-// seal makes the replica reject epochs older than the stream's epoch and returns the replica's position.
-func (s *session) seal(ctx context.Context, f *frame) (*frame, error) {
+// fenceOlderEpochs makes the replica reject epochs older than the stream's epoch and returns the replica's position.
+func (s *session) fenceOlderEpochs(ctx context.Context, f *frame) (*frame, error) {
 	if f.epoch != s.hello.epoch {
 		return nil, fmt.Errorf("%w: Seal of epoch %d in a stream of %d", ErrProtocol, f.epoch, s.hello.epoch)
 	}
-	if err := s.replica.promiseEpoch(ctx, f.epoch); err != nil {
+	if err := s.replica.rejectEpochsBefore(ctx, f.epoch); err != nil {
 		return nil, err
 	}
 	resp, err := s.positionFrameOrError(nil)
-	if err == nil && !s.sealed {
-		s.sealed, s.damageCountAtStart = true, s.replica.damageCount
+	if err == nil && !s.epochAccepted {
+		s.epochAccepted, s.corruptionsFoundBeforeSession = true, s.replica.corruptionsFound
 		s.replica.useCount++
 		s.replica.streams[s.conn] = struct{}{}
 	}
@@ -225,8 +225,8 @@ func (s *session) syncAppends() (uint64, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	switch {
-	case tr.poisonErr != nil:
-		return 0, tr.poisonErr
+	case tr.fatalDiskErr != nil:
+		return 0, tr.fatalDiskErr
 	case s.hello.epoch < tr.promise.epoch:
 		return 0, fmt.Errorf("%w: %d is promised", ErrFenced, tr.promise.epoch)
 	case tr.journal == nil:
@@ -252,7 +252,7 @@ func (s *session) write(f *frame) error {
 
 // end releases the session's use of the replica. The last user closes the replica.
 func (s *session) end() {
-	if !s.sealed {
+	if !s.epochAccepted {
 		return
 	}
 	tr := s.replica
@@ -261,7 +261,7 @@ func (s *session) end() {
 	s.fetchCursor.Close()
 	delete(tr.streams, s.conn)
 	tr.useCount--
-	if tr.useCount == 0 && tr.poisonErr == nil {
+	if tr.useCount == 0 && tr.fatalDiskErr == nil {
 		if tr.journal != nil {
 			tr.recordError(tr.journal.sync())
 		}

@@ -32,7 +32,7 @@ type mutant string
 const (
 	noMutant mutant = ""
 	// injects no bug, but makes the same random choices as a run that injects one
-	controlMutant         mutant = "none"
+	mutantWithoutBug      mutant = "none"
 	mutantForgetsPromise  mutant = "no fencing promise"
 	acksWithoutQuorum     mutant = "acknowledged by one"
 	mutantSkipsSync       mutant = "skipped fsync"
@@ -44,13 +44,13 @@ const (
 // simulated network. A few fields stand in for the Raft state, and fake workers write numbered
 // records. A seed determines all random choices.
 type sim struct {
-	rng           *rand.Rand
-	mutant        mutant
-	net           *simNet
-	nodes         [simNodeCount]*simNode
-	segmentSize   int64 // size of a segment in bytes
-	corruptsDisk  bool  // this run corrupts one disk instead of wiping disks
-	diskCorrupted bool  // the disk has been corrupted
+	rng                   *rand.Rand
+	mutant                mutant
+	net                   *simNet
+	nodes                 [simNodeCount]*simNode
+	segmentSize           int64 // size of a segment in bytes
+	injectsDiskCorruption bool  // this run corrupts one disk instead of wiping disks
+	diskCorrupted         bool  // the disk has been corrupted
 
 	mu                   sync.Mutex // guards epoch, replicaSet, loseNextPromoteReply and finishedFailovers
 	epoch                bulkhead.Epoch
@@ -65,7 +65,7 @@ type sim struct {
 	syncedByNode         [simNodeCount]map[record]bool // records synced on each disk since it was last wiped
 	// records that workers read from the files in which truncated records are saved
 	recoveredRecords map[record]bool
-	lastID           uint64 // ID of the latest record written
+	lastRecordID     uint64 // ID of the latest record written
 	trace            func(string, ...any)
 
 	recordCount, failoverCount, faultCount int
@@ -103,10 +103,10 @@ func newSim(seed uint64, m mutant, trace func(string, ...any)) *sim {
 	s := &sim{rng: rand.New(rand.NewPCG(seed, 1)), mutant: m, ackedBySeq: map[uint64]record{}, recoveredRecords: map[record]bool{}, trace: trace}
 	s.net = &simNet{s: s}
 	s.segmentSize = []int64{4 << 10, 8 << 10, 64 << 10}[s.rng.IntN(3)]
-	s.corruptsDisk = m == noMutant && s.rng.IntN(3) == 0
+	s.injectsDiskCorruption = m == noMutant && s.rng.IntN(3) == 0
 	for i := range s.nodes {
 		s.nodes[i] = &simNode{s: s, index: i, id: fmt.Sprintf("n%d", i), disk: newMemDisk()}
-		s.nodes[i].disk.delaysSync = m == mutantSkipsSync
+		s.nodes[i].disk.syncLagsOneCall = m == mutantSkipsSync
 		s.syncedByNode[i] = map[record]bool{}
 		s.nodes[i].start()
 		s.replicaSet.Voters = append(s.replicaSet.Voters, s.nodes[i].replica())
@@ -217,12 +217,12 @@ func (s *sim) finishFailover(t failoverResult) error {
 	}
 	here, there := net.Pipe()
 	w := &simWorker{
-		n:                     n,
-		epoch:                 t.epoch,
-		sock:                  newChunkSocket(here),
-		updates:               make(chan Replicas, 16),
-		writtenBySeq:          map[uint64]record{},
-		ackSeqByTruncatedFile: map[string]uint64{},
+		n:                          n,
+		epoch:                      t.epoch,
+		sock:                       newChunkSocket(here),
+		replicaSetUpdates:          make(chan Replicas, 16),
+		writtenBySeq:               map[uint64]record{},
+		ackSeqRequiredToDeleteFile: map[string]uint64{},
 	}
 	w.writer, err = openJournalWriter(dir, t.epoch, s.segmentSize, func(p control.JournalChunk) { w.sock.queue <- p })
 	if err != nil {
@@ -236,13 +236,13 @@ func (s *sim) finishFailover(t failoverResult) error {
 	s.mu.Lock()
 	n.worker = w
 	s.workers = append(s.workers, w)
-	w.updates <- s.replicaSet // the replica set may have changed since the epoch began
+	w.replicaSetUpdates <- s.replicaSet // the replica set may have changed since the epoch began
 	s.mu.Unlock()
 	n.tasks.Go(func() {
 		err := n.store.Replicate(n.ctx, OwnerConfig{Tenant: tenant, Epoch: t.epoch, Voters: t.replicaSet.Voters, Learners: t.replicaSet.Learners,
 			WorkerConn: there, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
 				return s.promote(t.epoch, want)
-			}, Updates: w.updates})
+			}, Updates: w.replicaSetUpdates})
 		w.kill()
 		s.mu.Lock()
 		defer s.mu.Unlock()

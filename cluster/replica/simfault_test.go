@@ -78,7 +78,7 @@ func (s *sim) replaceDisk(n *simNode) {
 		if !m.up || !slices.Contains(s.replicaSet.Voters, m.replica()) || len(s.replicaSet.Learners) > 0 {
 			return
 		}
-		if b := m.store.replicas[tenant]; b != nil && b.promise.incomplete {
+		if b := m.store.replicas[tenant]; b != nil && b.promise.missingRecords {
 			return
 		}
 	}
@@ -86,16 +86,16 @@ func (s *sim) replaceDisk(n *simNode) {
 	clear(s.syncedByNode[n.index])
 	n.kill()
 	n.disk.powerFail(s.rng)
-	if s.corruptsDisk {
+	if s.injectsDiskCorruption {
 		s.diskCorrupted = true
 		s.flipBit(n)
 		n.start()
 		return
 	}
 	s.trace("wiped %s", n.id)
-	noSync := n.disk.delaysSync
+	noSync := n.disk.syncLagsOneCall
 	n.disk = newMemDisk()
-	n.disk.delaysSync = noSync
+	n.disk.syncLagsOneCall = noSync
 	if s.mutant == ignoresDiskID {
 		dir, _ := n.disk.newProcessView().OpenDir("meta", true)
 		writeFileAtomic(dir, diskIDFile, []byte(old))
@@ -109,7 +109,7 @@ func (s *sim) replaceDisk(n *simNode) {
 	s.replicaSet.Learners = []command.Replica{n.replica()}
 	for _, w := range s.workers {
 		select {
-		case w.updates <- s.replicaSet:
+		case w.replicaSetUpdates <- s.replicaSet:
 		default:
 		}
 	}
@@ -202,7 +202,7 @@ func (s *sim) fullyReplicated() bool {
 		if !ok || len(s.replicaSet.Learners) > 0 || len(st.Peers) != simNodeCount-1 {
 			return false
 		}
-		if st.Committed != st.Head || w.checkedSeq != st.Head {
+		if st.Committed != st.Head || w.lastVerifiedAckSeq != st.Head {
 			return false
 		}
 		for _, p := range st.Peers {

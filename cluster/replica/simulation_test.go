@@ -57,7 +57,7 @@ func TestSimulationDetectsInjectedBugs(t *testing.T) {
 			}
 			for seed := uint64(1); seed <= 2000; seed++ {
 				if _, err := simulate(t, seed, m, *simSteps, discardTrace); errors.Is(err, errSafetyViolation) {
-					if _, err := simulate(t, seed, controlMutant, *simSteps, discardTrace); err != nil {
+					if _, err := simulate(t, seed, mutantWithoutBug, *simSteps, discardTrace); err != nil {
 						t.Fatalf("seed %d without the mutation: %v", seed, err)
 					}
 					t.Logf("caught with seed %d: %v", seed, err)

@@ -15,20 +15,20 @@ import (
 
 // simWorker is a fake worker that writes numbered records on a simulated node.
 type simWorker struct {
-	n            *simNode
-	epoch        bulkhead.Epoch
-	writer       *journalWriter
-	sock         *chunkSocket
-	updates      chan Replicas
-	mu           sync.Mutex
-	quorumSeq    uint64            // highest sequence number that Replicate has acknowledged
-	checkedSeq   uint64            // highest sequence number that sim.checkAckedRecords has verified
-	writtenBySeq map[uint64]record // records that this worker wrote, by sequence number
-	killed       bool
-	syncedSeq    uint64 // highest sequence number that has been added to sim.syncedByNode
+	n                  *simNode
+	epoch              bulkhead.Epoch
+	writer             *journalWriter
+	sock               *chunkSocket
+	replicaSetUpdates  chan Replicas
+	mu                 sync.Mutex
+	quorumSeq          uint64            // highest sequence number that Replicate has acknowledged
+	lastVerifiedAckSeq uint64            // highest sequence number that sim.checkAckedRecords has verified
+	writtenBySeq       map[uint64]record // records that this worker wrote, by sequence number
+	killed             bool
+	syncedSeq          uint64 // highest sequence number that has been added to sim.syncedByNode
 	// for each file of records that were cut from a replica: the sequence number that must be acknowledged
 	// before the file is removed
-	ackSeqByTruncatedFile map[string]uint64
+	ackSeqRequiredToDeleteFile map[string]uint64
 }
 
 func (w *simWorker) kill() {
@@ -52,9 +52,9 @@ func (s *sim) write(w *simWorker, n int) error {
 	var ids []uint64
 	first := w.writer.journal.head.Seq + 1
 	for i := range n {
-		s.lastID++
-		ids = append(ids, s.lastID)
-		w.writtenBySeq[first+uint64(i)] = record{w.epoch, s.lastID}
+		s.lastRecordID++
+		ids = append(ids, s.lastRecordID)
+		w.writtenBySeq[first+uint64(i)] = record{w.epoch, s.lastRecordID}
 	}
 	if s.rng.IntN(16) == 0 && s.maxAckedSeq > 0 { // simulate retention, which deletes only whole segments of acknowledged records
 		for _, h := range w.writer.journal.segments[1:] {
@@ -89,8 +89,8 @@ func (s *sim) checkAckedRecords() error {
 		}
 		w.mu.Unlock()
 		s.recoverTruncatedRecords(w)
-		for ; w.checkedSeq < upTo; w.checkedSeq++ {
-			seq := w.checkedSeq + 1
+		for ; w.lastVerifiedAckSeq < upTo; w.lastVerifiedAckSeq++ {
+			seq := w.lastVerifiedAckSeq + 1
 			r, ok := w.writtenBySeq[seq]
 			if !ok {
 				continue // written in an older epoch
@@ -117,7 +117,7 @@ func (s *sim) checkAckedRecords() error {
 func (s *sim) recoverTruncatedRecords(w *simWorker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.killed || w.checkedSeq == 0 {
+	if w.killed || w.lastVerifiedAckSeq == 0 {
 		return
 	}
 	names, err := listTruncatedRecordFiles(w.writer.journal.dir)
@@ -125,12 +125,12 @@ func (s *sim) recoverTruncatedRecords(w *simWorker) {
 		return // the node has crashed
 	}
 	for _, name := range names {
-		if at, read := w.ackSeqByTruncatedFile[name]; !read {
-			w.ackSeqByTruncatedFile[name] = w.writer.journal.head.Seq + 1
-		} else if w.checkedSeq >= at {
+		if at, read := w.ackSeqRequiredToDeleteFile[name]; !read {
+			w.ackSeqRequiredToDeleteFile[name] = w.writer.journal.head.Seq + 1
+		} else if w.lastVerifiedAckSeq >= at {
 			maps.Copy(s.recoveredRecords, readTruncatedRecords(w.writer.journal.dir, name))
 			w.writer.journal.dir.Remove(name)
-			delete(w.ackSeqByTruncatedFile, name)
+			delete(w.ackSeqRequiredToDeleteFile, name)
 		}
 	}
 }

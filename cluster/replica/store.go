@@ -190,12 +190,12 @@ func (tr *tenantReplica) localStatus() LocalStatus {
 		Tenant:     tr.tenant,
 		Promised:   tr.promise.epoch,
 		Owned:      tr.localWriterEpoch,
-		Incomplete: tr.promise.incomplete,
+		Incomplete: tr.promise.missingRecords,
 		Err:        tr.lastErr,
 	}
-	tr.ownerMu.Lock()
-	o := tr.owner
-	tr.ownerMu.Unlock()
+	tr.primaryMu.Lock()
+	o := tr.primary
+	tr.primaryMu.Unlock()
 	switch {
 	case o != nil:
 		o.mu.Lock()

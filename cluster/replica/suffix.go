@@ -15,10 +15,10 @@ const (
 	// maxSavedTruncatedRecords is how many of a replica's last records are saved before it is truncated, if
 	// it is unknown where its history diverged.
 	maxSavedTruncatedRecords = 1 << 16
-	// truncatedRecordsAccountingTimeout is how long a truncation waits for the worker to account for the usage in the
+	// truncatedRecordsBillingTimeout is how long a truncation waits for the worker to account for the usage in the
 	// records that the truncation will remove. The wait is bounded because the worker may need the waiting
 	// replica for its quorum.
-	truncatedRecordsAccountingTimeout = 5 * time.Second
+	truncatedRecordsBillingTimeout = 5 * time.Second
 )
 
 // saveTruncatedSuffix copies the encrypted records that t will remove from node's replica to a file in dir. It
@@ -90,7 +90,7 @@ func copyRecordRange(f File, from, to Point, fetch func(Point) (chunk, error)) (
 		if err != nil {
 			return from, err
 		}
-		groups, err := parseGroups(&h, from, data, 0, ^bulkhead.Epoch(0))
+		groups, err := parseRecordGroups(&h, from, data, 0, ^bulkhead.Epoch(0))
 		if err != nil || len(groups) == 0 {
 			return from, errors.Join(fmt.Errorf("%w: replica ends at record %d, not %d", ErrPosition, from.Seq, to.Seq), err)
 		}
@@ -104,11 +104,11 @@ func copyRecordRange(f File, from, to Point, fetch func(Point) (chunk, error)) (
 	return from, nil
 }
 
-// waitTruncatedRecordsAccounted waits, at most for truncatedRecordsAccountingTimeout, until the worker has
+// waitUntilTruncatedRecordsBilled waits, at most for truncatedRecordsBillingTimeout, until the worker has
 // accounted for the truncated records in the file name, which it signals by removing the file from dir.
 // After a timeout, the file is the only evidence of its records.
-func waitTruncatedRecordsAccounted(ctx context.Context, dir Dir, name string) error {
-	for end := time.Now().Add(truncatedRecordsAccountingTimeout); time.Now().Before(end); sleep(ctx, truncatedRecordsAccountingTimeout/50) {
+func waitUntilTruncatedRecordsBilled(ctx context.Context, dir Dir, name string) error {
+	for end := time.Now().Add(truncatedRecordsBillingTimeout); time.Now().Before(end); sleep(ctx, truncatedRecordsBillingTimeout/50) {
 		f, err := dir.Open(name, false)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil

@@ -11,7 +11,7 @@ import (
 // from its replica.
 func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *testing.T) {
 	r := newTestCluster(t, 3)
-	o, err := r.startOwner(0, OwnerConfig{})
+	o, err := r.startPrimary(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(2, 100))
 	must(t, o.waitForCatchUp("n1"))
@@ -21,16 +21,16 @@ func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *
 	r.nodes[2].stop()
 	want := map[record]bool{}
 	for range 200 { // several segments
-		r.lastID++
-		must(t, o.writer.write([]uint64{r.lastID}, 1500))
-		want[record{o.writer.epoch, r.lastID}] = true
+		r.lastRecordID++
+		must(t, o.writer.write([]uint64{r.lastRecordID}, 1500))
+		want[record{o.writer.epoch, r.lastRecordID}] = true
 	}
 	must(t, o.writer.sync())
 	o.close()
 	r.nodes[0].stop()
 	r.nodes[1].start()
 	r.nodes[2].start()
-	next, err := r.startOwner(1, OwnerConfig{Voters: voters})
+	next, err := r.startPrimary(1, OwnerConfig{Voters: voters})
 	must(t, err)
 	r.nodes[0].start()
 
@@ -61,7 +61,7 @@ func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *
 // A replica whose first segment header is unreadable is replaced entirely.
 func TestFailoverReplacesReplicaWithDamagedHeader(t *testing.T) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startOwner(0, OwnerConfig{})
+	o, err := tc.startPrimary(0, OwnerConfig{})
 	must(t, err)
 	for range 5 {
 		must(t, o.write(1, 700))
@@ -74,7 +74,7 @@ func TestFailoverReplacesReplicaWithDamagedHeader(t *testing.T) {
 	n.stop()
 	editFile(t, n.segments(t)[0], func(b []byte) { b[30] ^= 4 })
 	n.start()
-	o, err = tc.startOwner(1, OwnerConfig{Voters: voters})
+	o, err = tc.startPrimary(1, OwnerConfig{Voters: voters})
 	must(t, err)
 	o.close()
 }

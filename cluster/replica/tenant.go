@@ -27,16 +27,16 @@ type tenantReplica struct {
 	journal          *journal              // nil while the replica is closed
 	useCount         int                   // number of streams and failovers that keep the replica open
 	streams          map[net.Conn]struct{} // incoming streams whose epoch the replica has accepted
-	poisonErr        error                 // disk error after which the replica is unusable until a restart
+	fatalDiskErr     error                 // disk error after which the replica is unusable until a restart
 	lastErr          error                 // most recent error, reported by Store.LocalStatuses
 
-	damageCount int // number of times damage was found while the replica was in use
+	corruptionsFound int // number of times damage was found while the replica was in use
 
-	// ownerMu may be locked while mu is held, never the reverse. Replicate locks only ownerMu, so
+	// primaryMu may be locked while mu is held, never the reverse. Replicate locks only primaryMu, so
 	// it can return while another goroutine holds mu and waits for StoreConfig.Fence.
-	ownerMu sync.Mutex
+	primaryMu sync.Mutex
 	// sender that replicates the journal from this node; nil if the tenant runs elsewhere
-	owner *owner
+	primary *primary
 	// epoch whose failover has completed and for which Replicate may start; 0 once a newer epoch has begun
 	failoverCompletedEpoch bulkhead.Epoch
 	failoverPos            Position // end of the journal when that failover completed
@@ -45,29 +45,29 @@ type tenantReplica struct {
 // loadPromiseOnce reads the replica's metadata (tr.promise) from disk on its first call. Like all methods in
 // this file, it requires tr.mu to be held.
 func (tr *tenantReplica) loadPromiseOnce() error {
-	if tr.poisonErr != nil {
-		return tr.poisonErr
+	if tr.fatalDiskErr != nil {
+		return tr.fatalDiskErr
 	}
 	if tr.promiseLoaded {
 		return nil
 	}
 	p, err := loadPromise(tr.store.metadataDir, tr.tenant)
 	if err != nil {
-		return tr.poison(err)
+		return tr.disableUntilRestart(err)
 	}
 	tr.promise, tr.promiseLoaded = p, true
 	return nil
 }
 
-// poison makes the replica unusable until the process is restarted, and returns ErrPoisoned.
-func (tr *tenantReplica) poison(err error) error {
-	tr.poisonErr = fmt.Errorf("%w: %w", ErrPoisoned, err)
-	tr.lastErr = tr.poisonErr
+// disableUntilRestart makes the replica unusable until the process is restarted, and returns ErrPoisoned.
+func (tr *tenantReplica) disableUntilRestart(err error) error {
+	tr.fatalDiskErr = fmt.Errorf("%w: %w", ErrPoisoned, err)
+	tr.lastErr = tr.fatalDiskErr
 	tr.store.log.Error("journal replica is poisoned by a disk error", zap.String("tenant", string(tr.tenant)), zap.Error(err))
 	if tr.journal != nil {
 		tr.close()
 	}
-	return tr.poisonErr
+	return tr.fatalDiskErr
 }
 
 // recordError updates the replica's state according to err, which may be nil, and returns the error to report.
@@ -75,10 +75,10 @@ func (tr *tenantReplica) poison(err error) error {
 // repaired.
 func (tr *tenantReplica) recordError(err error) error {
 	switch {
-	case err == nil || tr.poisonErr != nil:
+	case err == nil || tr.fatalDiskErr != nil:
 		return err
 	case errors.Is(err, errDiskWrite):
-		return tr.poison(err)
+		return tr.disableUntilRestart(err)
 	case errors.Is(err, ErrDamaged):
 		return tr.markIncomplete(err)
 	case errors.Is(err, errSegmentNotPreallocated):
@@ -91,10 +91,10 @@ func (tr *tenantReplica) recordError(err error) error {
 func (tr *tenantReplica) markIncomplete(err error) error {
 	tr.lastErr = err
 	tr.store.log.Warn("journal replica is damaged and awaits repair", zap.String("tenant", string(tr.tenant)), zap.Error(err))
-	if tr.promise.incomplete {
+	if tr.promise.missingRecords {
 		return err
 	}
-	if saveErr := tr.savePromise(tr.promise.withIncomplete()); saveErr != nil {
+	if saveErr := tr.savePromise(tr.promise.withMissingRecords()); saveErr != nil {
 		return saveErr
 	}
 	return errors.Join(err, tr.close()) // The next open verifies every segment.
@@ -109,15 +109,15 @@ func (tr *tenantReplica) savePromise(p epochPromise) error {
 		return full
 	}
 	if err != nil {
-		return tr.poison(err)
+		return tr.disableUntilRestart(err)
 	}
 	tr.promise = p
 	return nil
 }
 
-// promiseEpoch durably promises to reject older epochs, and ends this node's worker of an older
+// rejectEpochsBefore durably promises to reject older epochs, and ends this node's worker of an older
 // epoch. It returns ErrFenced if a newer epoch has already been promised.
-func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch) error {
+func (tr *tenantReplica) rejectEpochsBefore(ctx context.Context, epoch bulkhead.Epoch) error {
 	if err := tr.loadPromiseOnce(); err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch)
 		return fmt.Errorf("%w: epoch 0", ErrProtocol)
 	}
 	if epoch > tr.promise.epoch {
-		if err := tr.savePromise(epochPromise{epoch, tr.promise.incomplete, tr.promise.resetSeq}); err != nil {
+		if err := tr.savePromise(epochPromise{epoch, tr.promise.missingRecords, tr.promise.firstSeqAfterReset}); err != nil {
 			return err
 		}
 	}
@@ -136,12 +136,12 @@ func (tr *tenantReplica) promiseEpoch(ctx context.Context, epoch bulkhead.Epoch)
 		return nil
 	}
 
-	tr.ownerMu.Lock()
+	tr.primaryMu.Lock()
 	tr.failoverCompletedEpoch = 0
-	if tr.owner != nil {
-		tr.owner.stop(fmt.Errorf("%w: %d", ErrFenced, epoch))
+	if tr.primary != nil {
+		tr.primary.stop(fmt.Errorf("%w: %d", ErrFenced, epoch))
 	}
-	tr.ownerMu.Unlock()
+	tr.primaryMu.Unlock()
 
 	if tr.store.cfg.Fence != nil {
 		deleted, err := tr.store.cfg.Fence(ctx, tr.tenant, epoch)
@@ -176,10 +176,10 @@ func (tr *tenantReplica) open() error {
 		return errors.Join(err, dir.Close())
 	}
 	allocator := &preallocator{dir: dir, minFreeBytes: tr.store.cfg.MinFree, maxBytes: tr.store.cfg.MaxBytes}
-	j, err := openJournal(dir, allocator, tr.promise.resetSeq, tr.promise.incomplete)
-	if err == nil && j.damageErr != nil && !tr.promise.incomplete {
+	j, err := openJournal(dir, allocator, tr.promise.firstSeqAfterReset, tr.promise.missingRecords)
+	if err == nil && j.damageErr != nil && !tr.promise.missingRecords {
 		tr.lastErr = j.damageErr
-		err = tr.savePromise(tr.promise.withIncomplete())
+		err = tr.savePromise(tr.promise.withMissingRecords())
 	}
 	if err != nil {
 		return errors.Join(err, dir.Close())
@@ -211,7 +211,7 @@ func (tr *tenantReplica) position() (Position, error) {
 	if err != nil {
 		return Position{}, tr.recordError(err)
 	}
-	p.DiskID, p.Incomplete = tr.store.diskID, tr.promise.incomplete
+	p.DiskID, p.Incomplete = tr.store.diskID, tr.promise.missingRecords
 	return p, nil
 }
 
@@ -239,15 +239,15 @@ func (tr *tenantReplica) truncate(t truncation) error {
 	// for a replica that lags behind the retention boundary, and no quorum for the records at that boundary
 	// included it.
 	becomesEmpty := !t.removeAll && t.to == pos.Base && t.to.Seq > 0
-	if becomesEmpty && !tr.promise.incomplete {
-		if err := tr.savePromise(tr.promise.withIncomplete()); err != nil {
+	if becomesEmpty && !tr.promise.missingRecords {
+		if err := tr.savePromise(tr.promise.withMissingRecords()); err != nil {
 			return err
 		}
 	}
 	tr.store.log.Info("truncating journal replica", zap.String("tenant", string(tr.tenant)),
 		zap.Uint64("from", t.from.Seq), zap.Uint64("to", t.to.Seq), zap.Bool("all", t.removeAll))
 	if t.removeAll {
-		err = tr.savePromise(epochPromise{tr.promise.epoch, tr.promise.incomplete, t.to.Seq + 1})
+		err = tr.savePromise(epochPromise{tr.promise.epoch, tr.promise.missingRecords, t.to.Seq + 1})
 		if err == nil {
 			err = tr.journal.reset(t.to)
 		}
@@ -267,8 +267,8 @@ func (tr *tenantReplica) truncate(t truncation) error {
 // because the records before that point are damaged or have been removed by retention.
 func (tr *tenantReplica) discardAll(cause error) error {
 	tr.lastErr = cause
-	if !tr.promise.incomplete {
-		if err := tr.savePromise(tr.promise.withIncomplete()); err != nil {
+	if !tr.promise.missingRecords {
+		if err := tr.savePromise(tr.promise.withMissingRecords()); err != nil {
 			return err
 		}
 	}
@@ -276,12 +276,14 @@ func (tr *tenantReplica) discardAll(cause error) error {
 	return tr.journal.reset(Point{})
 }
 
-// withIncomplete returns a copy of p that marks the replica as incomplete.
-func (p epochPromise) withIncomplete() epochPromise { return epochPromise{p.epoch, true, p.resetSeq} }
+// withMissingRecords returns a copy of p that marks the replica as incomplete.
+func (p epochPromise) withMissingRecords() epochPromise {
+	return epochPromise{p.epoch, true, p.firstSeqAfterReset}
+}
 
-// markComplete lets the replica count toward a quorum again. It returns ErrPosition if the
+// markRepaired lets the replica count toward a quorum again. It returns ErrPosition if the
 // replica is damaged or ends before record seq.
-func (tr *tenantReplica) markComplete(seq uint64) error {
+func (tr *tenantReplica) markRepaired(seq uint64) error {
 	pos, err := tr.position()
 	if err != nil {
 		return err
@@ -289,9 +291,9 @@ func (tr *tenantReplica) markComplete(seq uint64) error {
 	if pos.Damaged || pos.Seq < seq {
 		return fmt.Errorf("%w: replica ends at record %d, not %d", ErrPosition, pos.Seq, seq)
 	}
-	if !tr.promise.incomplete {
+	if !tr.promise.missingRecords {
 		return nil
 	}
 	tr.lastErr = nil
-	return tr.savePromise(epochPromise{epoch: tr.promise.epoch, resetSeq: tr.promise.resetSeq})
+	return tr.savePromise(epochPromise{epoch: tr.promise.epoch, firstSeqAfterReset: tr.promise.firstSeqAfterReset})
 }

@@ -35,7 +35,7 @@ func (j *journal) truncate(to Point) error {
 	if err := j.removeSegmentsFrom(first + 1); err != nil {
 		return err
 	}
-	if err := j.zeroGroups(first, offsets); err != nil {
+	if err := j.zeroRecordGroups(first, offsets); err != nil {
 		return err
 	}
 	return j.reopen(to)
@@ -52,7 +52,7 @@ func (j *journal) truncationOffsets(cur *cursor, to Point) (segmentFirst uint64,
 		return 0, nil, fmt.Errorf("%w: replica is empty", ErrPosition)
 	}
 	for cur.position.Seq < to.Seq {
-		if more, err := cur.skipGroup(to.Seq); err != nil || !more {
+		if more, err := cur.skipRecordGroup(to.Seq); err != nil || !more {
 			break
 		}
 	}
@@ -67,7 +67,7 @@ func (j *journal) truncationOffsets(cur *cursor, to Point) (segmentFirst uint64,
 		return cur.header.First, append(offsets, cur.header.Size), nil
 	}
 	for {
-		more, err := cur.skipGroup(^uint64(0))
+		more, err := cur.skipRecordGroup(^uint64(0))
 		if err != nil || !more {
 			return cur.header.First, offsets, err
 		}
@@ -80,7 +80,7 @@ func (j *journal) reset(base Point) error {
 	if err := j.closeSegment(); err != nil {
 		return err
 	}
-	j.resetSeq = base.Seq + 1
+	j.firstSeqAfterReset = base.Seq + 1
 	return errors.Join(j.removeSegmentsFrom(0), j.reopen(base))
 }
 
@@ -111,9 +111,9 @@ func (j *journal) removeSegmentsFrom(first uint64) error {
 	return nil
 }
 
-// zeroGroups zeroes the segment between the first and the last offset, one group of records at a time
+// zeroRecordGroups zeroes the segment between the first and the last offset, one group of records at a time
 // from the end.
-func (j *journal) zeroGroups(first uint64, offsets []int64) error {
+func (j *journal) zeroRecordGroups(first uint64, offsets []int64) error {
 	name := segment.SegmentName(first)
 	f, err := j.dir.Open(name, true)
 	if err != nil {
@@ -133,7 +133,7 @@ func (j *journal) zeroGroups(first uint64, offsets []int64) error {
 
 // reopen reads the replica again and returns ErrDamaged if it does not end at to.
 func (j *journal) reopen(to Point) error {
-	reopened, err := openJournal(j.dir, j.prealloc, j.resetSeq, false)
+	reopened, err := openJournal(j.dir, j.prealloc, j.firstSeqAfterReset, false)
 	if err != nil {
 		return err
 	}

@@ -15,18 +15,18 @@ const (
 
 	maxWrappedKeys = 4096
 	// maximum size of an encrypted API key stored for one-time retrieval, in bytes
-	maxCiphertextBytes = 4 << 10
+	maxEncryptedAPIKeyBytes = 4 << 10
 	// how long an API key can be stored for one-time retrieval, in milliseconds
 	maxWrappedKeyLifetimeMillis = 30 * dayMillis
 	// maximum number of request log access grants per tenant, including those that ended within a year
 	maxAccessGrantsPerTenant = 1024
 	maxGrantLifetimeMillis   = 30 * dayMillis
 	// how long an access grant is kept after it ends, in milliseconds
-	grantRetention = 365 * dayMillis
+	endedGrantRetentionMillis = 365 * dayMillis
 )
 
-// scopeLogs permits reading a tenant's request log. It is the only scope that an access grant can have.
-const scopeLogs = "logs"
+// accessScopeRequestLogs permits reading a tenant's request log. It is the only scope that an access grant can have.
+const accessScopeRequestLogs = "logs"
 
 // createWrappedKey stores an encrypted API key for one-time retrieval and deletes the expired ones.
 func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
@@ -45,13 +45,13 @@ func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "The tenant has no key "+quoteTruncated(string(w.Key))+".")
 	}
 	t.deleteExpiredWrappedKeys()
-	if _, ok := t.wrappedKeys.get(w.ID); ok {
+	if _, ok := t.oneTimeKeyDeliveries.get(w.ID); ok {
 		return bulkhead.NewError(bulkhead.CodeWrapExists, "A wrapped key with this ID already exists.")
 	}
-	if t.wrappedKeys.len() >= maxWrappedKeys {
+	if t.oneTimeKeyDeliveries.len() >= maxWrappedKeys {
 		return bulkhead.NewError(bulkhead.CodeTooManyWraps, "The limit of 4096 wrapped keys is reached. Wait until one is read or expires.")
 	}
-	t.wrappedKeys = t.wrappedKeys.put(w.ID, &w)
+	t.oneTimeKeyDeliveries = t.oneTimeKeyDeliveries.put(w.ID, &w)
 	return nil
 }
 
@@ -61,7 +61,7 @@ func checkWrappedKey(w *command.CreateWrappedKey) error {
 		return invalidCommandError("id", "The ID of a wrapped key must have 1 to 64 printable ASCII characters.")
 	case len(w.Hash) != sha256.Size:
 		return invalidCommandError("hash", "The link's secret must be given as a 32-byte SHA-256 hash.")
-	case len(w.Sealed) == 0 || len(w.Sealed) > maxCiphertextBytes:
+	case len(w.Sealed) == 0 || len(w.Sealed) > maxEncryptedAPIKeyBytes:
 		return invalidCommandError("sealed", "A wrapped key must have 1 to 4096 bytes.")
 	case !bulkhead.ValidName(string(w.Tenant)) || w.Key == "" || !isPrintableASCII(string(w.Key), maxIDLen):
 		return invalidCommandError("key", "A wrapped key must name a tenant and an API key.")
@@ -74,21 +74,21 @@ func checkWrappedKey(w *command.CreateWrappedKey) error {
 // unwrapKey deletes an API key that was stored for one-time retrieval and returns its ciphertext. All
 // failures return the same error, so that guessing reveals nothing.
 func (t *tx) unwrapKey(cmd *command.UnwrapKey) ([]byte, error) {
-	w, ok := t.wrappedKeys.get(cmd.ID)
+	w, ok := t.oneTimeKeyDeliveries.get(cmd.ID)
 	if !ok || w.ExpiresAt <= t.nowMillis || subtle.ConstantTimeCompare(w.Hash, cmd.Hash) != 1 {
 		return nil, bulkhead.NewError(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or has already been used.")
 	}
-	t.wrappedKeys = t.wrappedKeys.del(w.ID)
-	t.resultSecretsTenant = w.Tenant
+	t.oneTimeKeyDeliveries = t.oneTimeKeyDeliveries.del(w.ID)
+	t.tenantWithSecretsInResult = w.Tenant
 	t.deleteExpiredWrappedKeys()
 	return w.Sealed, nil
 }
 
 // deleteExpiredWrappedKeys deletes the API keys that were stored for one-time retrieval and have expired.
 func (t *tx) deleteExpiredWrappedKeys() {
-	t.wrappedKeys.scan("", func(id string, w *command.CreateWrappedKey) bool {
+	t.oneTimeKeyDeliveries.scan("", func(id string, w *command.CreateWrappedKey) bool {
 		if w.ExpiresAt <= t.nowMillis {
-			t.wrappedKeys = t.wrappedKeys.del(id)
+			t.oneTimeKeyDeliveries = t.oneTimeKeyDeliveries.del(id)
 		}
 		return true
 	})
@@ -108,13 +108,13 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 	}
 	t.deleteOldGrants(g.Tenant)
 	key := grantKey(g.Tenant, g.ID)
-	if _, ok := t.grants.get(key); ok {
+	if _, ok := t.logAccessGrants.get(key); ok {
 		return bulkhead.NewError(bulkhead.CodeGrantExists, "A grant with this ID already exists.")
 	}
 	if len(t.Grants(g.Tenant)) >= maxAccessGrantsPerTenant {
 		return bulkhead.NewError(bulkhead.CodeTooManyGrants, "The tenant has reached the limit of 1024 grants per year.")
 	}
-	t.grants = t.grants.put(key, &g)
+	t.logAccessGrants = t.logAccessGrants.put(key, &g)
 	return nil
 }
 
@@ -124,9 +124,9 @@ func checkGrant(g *command.AccessGrant) error {
 		return invalidCommandError("id", "The ID of a grant must have 1 to 64 printable ASCII characters.")
 	case !bulkhead.ValidName(string(g.Tenant)):
 		return invalidCommandError("tenant", "A grant must name a valid tenant.")
-	case g.Grantee == "" || len(g.Grantee) > maxTextLen || g.By == "" || len(g.By) > maxTextLen:
+	case g.Grantee == "" || len(g.Grantee) > maxTextFieldBytes || g.By == "" || len(g.By) > maxTextFieldBytes:
 		return invalidCommandError("grantee", "A grant must name its grantee and its grantor, each in 1 to 256 bytes.")
-	case g.Scope != scopeLogs:
+	case g.Scope != accessScopeRequestLogs:
 		return invalidCommandError("scope", "The scope of a grant must be logs.")
 	case len(g.Envs) > 3 || slices.ContainsFunc(g.Envs, func(e string) bool { return e != "prod" && e != "test" && e != "sandbox" }):
 		return invalidCommandError("envs", "Environments must be prod, test or sandbox.")
@@ -141,23 +141,23 @@ func checkGrant(g *command.AccessGrant) error {
 func (t *tx) revokeAccess(cmd *command.RevokeAccess) error {
 	t.deleteOldGrants(cmd.Tenant)
 	key := grantKey(cmd.Tenant, cmd.ID)
-	old, ok := t.grants.get(key)
+	old, ok := t.logAccessGrants.get(key)
 	if !ok {
 		return bulkhead.NewError(bulkhead.CodeGrantNotFound, "The tenant has no grant "+quoteTruncated(cmd.ID)+".")
 	}
 	if old.ExpiresAt > t.nowMillis {
 		g := *old
 		g.ExpiresAt = t.nowMillis
-		t.grants = t.grants.put(key, &g)
+		t.logAccessGrants = t.logAccessGrants.put(key, &g)
 	}
 	return nil
 }
 
 // deleteOldGrants deletes the tenant's request log access grants that ended more than a year ago.
 func (t *tx) deleteOldGrants(tenant bulkhead.TenantID) {
-	t.grants.scanPrefix(grantKey(tenant, ""), func(key string, g *command.AccessGrant) bool {
-		if g.ExpiresAt+grantRetention <= t.nowMillis {
-			t.grants = t.grants.del(key)
+	t.logAccessGrants.scanPrefix(grantKey(tenant, ""), func(key string, g *command.AccessGrant) bool {
+		if g.ExpiresAt+endedGrantRetentionMillis <= t.nowMillis {
+			t.logAccessGrants = t.logAccessGrants.del(key)
 		}
 		return true
 	})
@@ -166,7 +166,7 @@ func (t *tx) deleteOldGrants(tenant bulkhead.TenantID) {
 // WrappedKey returns the encrypted API key that is stored for one-time retrieval under the given ID, even if
 // it has expired. It reports false if there is none or if it has already been read.
 func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
-	w, ok := v.wrappedKeys.get(id)
+	w, ok := v.oneTimeKeyDeliveries.get(id)
 	if !ok {
 		return command.CreateWrappedKey{}, false
 	}
@@ -176,7 +176,7 @@ func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
 // Grants returns the temporary permissions (grants) to read a tenant's request log, sorted by ID. Grants that
 // ended within the last year are included.
 func (v *View) Grants(tenant bulkhead.TenantID) []command.AccessGrant {
-	return values(v.grants, grantKey(tenant, ""))
+	return values(v.logAccessGrants, grantKey(tenant, ""))
 }
 
 // grantKey returns the tree key of a grant; grants are sorted by tenant. Neither part

@@ -65,9 +65,11 @@ func TestRestoreRejectsInconsistentAuditLogsErasuresKeysAndGrants(t *testing.T) 
 			v.tenants = v.tenants.put("gone", &rec)
 		},
 		"invalid grant": func(v *View) {
-			v.grants = v.grants.put(grantKey("acme", "g1"), &command.AccessGrant{ID: "g1", Tenant: "acme"})
+			v.logAccessGrants = v.logAccessGrants.put(grantKey("acme", "g1"), &command.AccessGrant{ID: "g1", Tenant: "acme"})
 		},
-		"invalid wrapped key": func(v *View) { v.wrappedKeys = v.wrappedKeys.put("w1", &command.CreateWrappedKey{ID: "w1"}) },
+		"invalid wrapped key": func(v *View) {
+			v.oneTimeKeyDeliveries = v.oneTimeKeyDeliveries.put("w1", &command.CreateWrappedKey{ID: "w1"})
+		},
 	} {
 		v := base
 		edit(&v)

@@ -62,7 +62,7 @@ func TestAPIKeyInheritsServiceNameAndRejectsInvalidSourceNetworks(t *testing.T) 
 	fx.mustReject("invalid_command", person)
 }
 
-func TestPersonalKeysAreShortLived(t *testing.T) {
+func TestUserOwnedAPIKeysMustExpireWithin30Days(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	personal := func(env string, life int64) *command.CreateKey {
@@ -89,7 +89,7 @@ func TestPersonalKeysAreShortLived(t *testing.T) {
 	}
 }
 
-func TestKeyRotationLinksKeysAndLimitsOverlap(t *testing.T) {
+func TestKeyRotationLinksOldAndNewKeyAndLimitsHowLongBothAreValid(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	first := createKey("acme", "k1")
@@ -142,7 +142,7 @@ func TestKeyRotationLinksKeysAndLimitsOverlap(t *testing.T) {
 }
 
 func TestKeyLastUsedTimeTracksLatestRequest(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	if ms, n := fx.state.View().LastUsed("k1"); ms != 0 || n != 0 {
 		t.Errorf("never used: %d, %d", ms, n)
 	}
@@ -169,7 +169,7 @@ func TestKeyLastUsedTimeTracksLatestRequest(t *testing.T) {
 // with a user's token instead of an API key. They count under their project and service account only if
 // those exist.
 func TestSignedInUserUsageIsAttributedToServiceAccountOnlyIfItExists(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	as := func(key, project, account string) receipt.Receipt {
 		return w.nextReceipt(func(r *receipt.Receipt) {
 			r.Key = bulkhead.KeyID(key)
@@ -200,7 +200,7 @@ func unwrapKey(w *command.CreateWrappedKey) *command.UnwrapKey {
 	return &command.UnwrapKey{ID: w.ID, Hash: w.Hash}
 }
 
-func TestWrappedKeyCanBeRetrievedOnlyOnce(t *testing.T) {
+func TestAPIKeyBehindOneTimeLinkCanBeRetrievedOnlyOnce(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(createKey("acme", "k1"))
@@ -212,7 +212,7 @@ func TestWrappedKeyCanBeRetrievedOnlyOnce(t *testing.T) {
 		"no ID":                func(w *command.CreateWrappedKey) { w.ID = "" },
 		"short hash":           func(w *command.CreateWrappedKey) { w.Hash = w.Hash[:31] },
 		"no ciphertext":        func(w *command.CreateWrappedKey) { w.Sealed = nil },
-		"ciphertext too large": func(w *command.CreateWrappedKey) { w.Sealed = make([]byte, maxCiphertextBytes+1) },
+		"ciphertext too large": func(w *command.CreateWrappedKey) { w.Sealed = make([]byte, maxEncryptedAPIKeyBytes+1) },
 		"already expired":      func(w *command.CreateWrappedKey) { w.ExpiresAt = 1 },
 		"lifetime too long":    func(w *command.CreateWrappedKey) { w.ExpiresAt = fx.timeAfter(31 * dayMillis) },
 	} {
@@ -254,7 +254,7 @@ func grantAccess(fx *fixture, id, grantee string, life int64, envs ...string) *c
 	}}
 }
 
-func TestGrantsAreValidatedRevokedAndPruned(t *testing.T) {
+func TestRequestLogAccessGrantsAreValidatedRevokedAndPruned(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(grantAccess(fx, "g1", "admin@bank.example", dayMillis, "test"))

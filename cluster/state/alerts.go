@@ -9,10 +9,10 @@ import (
 
 const (
 	// how long alerts are kept; longer than a month, so that a monthly budget alert is not sent twice
-	alertRetention     = 40 * dayMillis
-	maxAlertsPerTenant = 512     // maximum number of alerts per tenant
-	maxAlertTextBytes  = 4 << 10 // maximum length of an alert's text in bytes
-	maxAlertSinks      = 64
+	alertRetentionMillis = 40 * dayMillis
+	maxAlertsPerTenant   = 512     // maximum number of alerts per tenant
+	maxAlertTextBytes    = 4 << 10 // maximum length of an alert's text in bytes
+	maxAlertSinks        = 64
 )
 
 // Alerts returns a tenant's alerts, oldest first. If tenant is empty, it returns those of all
@@ -91,7 +91,7 @@ func mergeAlert(stored, update command.Alert) command.Alert {
 func (t *tx) pruneAlerts(tenant bulkhead.TenantID) {
 	all := t.Alerts(tenant)
 	for i, a := range all {
-		tooOld := a.At+alertRetention < t.nowMillis
+		tooOld := a.At+alertRetentionMillis < t.nowMillis
 		expiredDigest := a.Rule == command.DigestRule && a.ExpiresAt < t.nowMillis
 		overQuota := len(all)-i >= maxAlertsPerTenant
 		if tooOld || expiredDigest || overQuota {

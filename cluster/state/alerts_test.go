@@ -18,9 +18,9 @@ func (fx *fixture) setAlert(id string, change func(*command.Alert)) *command.Set
 	return &command.SetAlerts{Alerts: []command.Alert{a}}
 }
 
-// TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment checks that setting an existing alert keeps
+// TestUpdatingAlertChangesOnlyItsDeliveryAndAcknowledgmentStatus checks that setting an existing alert keeps
 // its content and only records further deliveries and the first acknowledgment.
-func TestStoringExistingAlertOnlyAddsDeliveriesAndAcknowledgment(t *testing.T) {
+func TestUpdatingAlertChangesOnlyItsDeliveryAndAcknowledgmentStatus(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(fx.setAlert("a1", func(a *command.Alert) { a.Sinks = []string{"one", "two"} }))

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	maxCheckpointLen        = 2 << 10 // maximum size of a signed checkpoint in bytes
+	maxAuditCheckpointBytes = 2 << 10 // maximum size of a signed checkpoint in bytes
 	maxFilesPerAuditArchive = 1 << 16 // maximum number of files in one ArchiveAudit
 )
 
@@ -194,7 +194,7 @@ func checkAuditCheckpoint(a *command.Anchor) error {
 		return invalidCommandError("log", "The name of an audit log must be platform or tenant/NAME.")
 	case a.Size == 0:
 		return invalidCommandError("size", "A checkpoint must cover at least one record.")
-	case len(a.Note) == 0 || len(a.Note) > maxCheckpointLen:
+	case len(a.Note) == 0 || len(a.Note) > maxAuditCheckpointBytes:
 		return invalidCommandError("note", "A signed checkpoint must have 1 to 2048 bytes.")
 	}
 	return nil

@@ -177,14 +177,14 @@ func TestOnlyNewerAuditCheckpointIsStored(t *testing.T) {
 	}
 	fx.mustReject("invalid_command", anchor(0, "none"))
 	fx.mustReject("invalid_command", anchor(3, ""))
-	fx.mustReject("invalid_command", anchor(3, strings.Repeat("x", maxCheckpointLen+1)))
+	fx.mustReject("invalid_command", anchor(3, strings.Repeat("x", maxAuditCheckpointBytes+1)))
 	fx.mustReject("invalid_command", &command.AnchorAudit{})
 	if a, ok := restoredCopy(t, fx.state).View().Anchor(acme); !ok || a.Size != 3 {
 		t.Errorf("restored: %+v, %v", a, ok)
 	}
 }
 
-func TestAuditRecordsAreNotInChangeFeed(t *testing.T) {
+func TestAppendingAuditRecordsIsNotReportedAsStateChange(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	at := fx.logIndex

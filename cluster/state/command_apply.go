@@ -25,9 +25,9 @@ type ApplyResult struct {
 // change, so an abandoned tx has no effect.
 type tx struct {
 	View
-	nowMillis           int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
-	change              commandChanges
-	resultSecretsTenant bulkhead.TenantID // tenant whose secrets are in the command's result, if any
+	nowMillis                 int64 // time of this command in Unix milliseconds; never earlier than that of a previous command
+	change                    commandChanges
+	tenantWithSecretsInResult bulkhead.TenantID // tenant whose secrets are in the command's result, if any
 	// set to (*cachedResult).decode; calling that directly would form an initialization cycle with the table
 	// commands
 	decodeResult func(*cachedResult) (any, error)
@@ -87,7 +87,7 @@ func (t *tx) execute(env Envelope) (any, error) {
 		return nil, fmt.Errorf("%w: %T", ErrUnknown, env.Command)
 	}
 	if !row.isIdempotent {
-		if result, known, err := t.results.lookup(row, &env); known {
+		if result, known, err := t.commandResults.lookup(row, &env); known {
 			return result, err
 		}
 	}
@@ -102,8 +102,8 @@ func (t *tx) execute(env Envelope) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cache the result of command %s: %w", env.ID, err)
 	}
-	t.results = t.results.add(&cachedResult{
-		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.resultSecretsTenant,
+	t.commandResults = t.commandResults.add(&cachedResult{
+		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.tenantWithSecretsInResult,
 	})
 	touched := t.change // copy, so that the change feed does not keep the whole tx alive
 	t.changes = t.changes.add(t.appliedIndex, &touched)

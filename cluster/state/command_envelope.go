@@ -37,8 +37,8 @@ const (
 	envelopePrefixBytes = 4
 	maxHeaderBytes      = 1 << 10
 	// latest timestamp of a command, about the year 144,000; keeps times within the range of time.Time
-	maxTimeMs             = 1 << 52
-	reservedCommandNumber = 0 // reserved, so that zeroed bytes never decode as a command
+	maxCommandTimestampMillis = 1 << 52
+	reservedCommandNumber     = 0 // reserved, so that zeroed bytes never decode as a command
 )
 
 var (
@@ -184,7 +184,7 @@ func (h envelopeHeader) check() error {
 			return errors.New("ID must be printable ASCII without spaces")
 		}
 	}
-	if h.At < 0 || h.At > maxTimeMs {
+	if h.At < 0 || h.At > maxCommandTimestampMillis {
 		return fmt.Errorf("time %d ms: out of range", h.At)
 	}
 	return nil

@@ -95,7 +95,7 @@ func TestResultCacheIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w := fx.state.View().results
+	w := fx.state.View().commandResults
 	if w.byID.len() != resultCacheLen || w.idsByIndex.len() != resultCacheLen {
 		t.Fatalf("%d results by ID and %d in order, want %d", w.byID.len(), w.idsByIndex.len(), resultCacheLen)
 	}
@@ -117,7 +117,7 @@ func TestResultCacheIsBounded(t *testing.T) {
 	}
 }
 
-func TestOnlyRestoreOfOlderStateCountsAsRollback(t *testing.T) {
+func TestRollbackCounterIncreasesOnlyWhenOlderSnapshotIsRestored(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.assignTenants()

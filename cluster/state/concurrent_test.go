@@ -11,9 +11,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestConcurrentReadersSeeWholeCommands reads while commands are applied, for the race detector. It also
+// TestConcurrentReadersNeverSeePartiallyAppliedCommand reads while commands are applied, for the race detector. It also
 // checks that a tenant and its project, which one command creates, always appear together.
-func TestConcurrentReadersSeeWholeCommands(t *testing.T) {
+func TestConcurrentReadersNeverSeePartiallyAppliedCommand(t *testing.T) {
 	fx := newFixture(t)
 	stop := make(chan struct{})
 	var readers sync.WaitGroup
@@ -38,7 +38,7 @@ func TestConcurrentReadersSeeWholeCommands(t *testing.T) {
 			}
 		})
 	}
-	for i := range testSize(15, 60) {
+	for i := range sizeForTestMode(15, 60) {
 		name := fmt.Sprintf("t%02d", i)
 		fx.mustApply(createTenant(name))
 		fx.mustApply(createKey(name, name))
@@ -111,7 +111,7 @@ func BenchmarkLargeState(b *testing.B) {
 }
 
 func BenchmarkCommitBatchOf64(b *testing.B) {
-	_, w := newLedgerFixture(b)
+	_, w := newBillingFixture(b)
 	for b.Loop() {
 		b.StopTimer()
 		rs := []receipt.Receipt{}

@@ -113,7 +113,7 @@ func nondeterminismReason(n ast.Node, info *types.Info) string {
 	return ""
 }
 
-func TestPackageIsDeterministic(t *testing.T) {
+func TestStateMachineSourceUsesNoNondeterministicConstructs(t *testing.T) {
 	fset := token.NewFileSet()
 	var files []*ast.File
 	names, err := fs.Glob(os.DirFS("."), "*.go")

@@ -30,13 +30,13 @@ func (t *tx) deleteErasedTenant(id bulkhead.TenantID) error {
 		}
 		return true
 	})
-	t.wrappedKeys.scan("", func(key string, w *command.CreateWrappedKey) bool {
+	t.oneTimeKeyDeliveries.scan("", func(key string, w *command.CreateWrappedKey) bool {
 		if w.Tenant == id {
-			t.wrappedKeys = t.wrappedKeys.del(key)
+			t.oneTimeKeyDeliveries = t.oneTimeKeyDeliveries.del(key)
 		}
 		return true
 	})
-	t.grants = t.grants.delPrefix(grantKey(id, ""))
+	t.logAccessGrants = t.logAccessGrants.delPrefix(grantKey(id, ""))
 	t.priceHistory = t.priceHistory.delPrefix(priceBookPrefix(id))
 	return t.redactCachedResults(id)
 }
@@ -46,7 +46,7 @@ func (t *tx) deleteErasedTenant(id bulkhead.TenantID) error {
 // again.
 func (t *tx) redactCachedResults(id bulkhead.TenantID) error {
 	var err error
-	t.results.byID.scan("", func(_ string, d *cachedResult) bool {
+	t.commandResults.byID.scan("", func(_ string, d *cachedResult) bool {
 		if d.Tenant == id {
 			err = t.redactCachedResult(d)
 		}
@@ -78,6 +78,6 @@ func (t *tx) redactCachedResult(d *cachedResult) error {
 	}
 	clean := *d
 	clean.Result = raw
-	t.results = t.results.replace(&clean)
+	t.commandResults = t.commandResults.replace(&clean)
 	return nil
 }

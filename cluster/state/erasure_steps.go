@@ -39,8 +39,8 @@ func erasureSteps() []string {
 
 func isErasureStep(step string) bool { return slices.Contains(erasureSteps(), step) }
 
-// stepPrecedes reports whether step comes before other in an erasure.
-func stepPrecedes(step, other string) bool {
+// erasureStepPrecedes reports whether step comes before other in an erasure.
+func erasureStepPrecedes(step, other string) bool {
 	return slices.Index(erasureSteps(), step) < slices.Index(erasureSteps(), other)
 }
 
@@ -96,7 +96,7 @@ func checkErasure(e *command.Erasure) error {
 		return invalidCommandError("id", "The ID of an erasure must have 1 to 64 printable ASCII characters.")
 	case e.Reason == "" || len(e.Reason) > audit.MaxText:
 		return invalidCommandError("reason", "An erasure must have a reason of 1 to 512 bytes.")
-	case e.By == "" || len(e.By) > maxTextLen:
+	case e.By == "" || len(e.By) > maxTextFieldBytes:
 		return invalidCommandError("by", "An erasure must name its requester in 1 to 256 bytes.")
 	case !isPrintableASCII(e.Recipient, maxExportPublicKeyLen):
 		return invalidCommandError("recipient", "The recipient of the export must be an age public key.")
@@ -118,16 +118,16 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 			"The erasure of tenant "+quoteTruncated(string(cmd.Tenant))+" is at step "+old.Step+".")
 	}
 	record := *old
-	if err := t.recordProgress(&record.Erasure, cmd); err != nil {
+	if err := t.recordErasureProgress(&record.Erasure, cmd); err != nil {
 		return e, err
 	}
 	if cmd.Next != "" {
-		if err := t.checkTransition(&record.Erasure, cmd.Next); err != nil {
+		if err := t.checkErasureStepTransition(&record.Erasure, cmd.Next); err != nil {
 			return e, err
 		}
 		record.Passed = append(slices.Clip(record.Passed), command.Confirmation{Step: record.Step, At: t.nowMillis})
 		if cmd.Next == command.StepShred {
-			t.recordDestroyedKeys(&record.Erasure)
+			t.recordKeysToDestroy(&record.Erasure)
 		}
 		record.Step, record.StepAt = cmd.Next, t.nowMillis
 		record.Waiting = cmd.Waiting
@@ -145,10 +145,10 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 	return record.Erasure, nil
 }
 
-// recordDestroyedKeys records in e which encryption key of the tenant will be destroyed, and which key
+// recordKeysToDestroy records in e which encryption key of the tenant will be destroyed, and which key
 // share, the secret that is needed to decrypt that key. They are final only when StepShred begins, because
 // until then a worker that starts for the export can create the tenant's first data key.
-func (t *tx) recordDestroyedKeys(e *command.Erasure) {
+func (t *tx) recordKeysToDestroy(e *command.Erasure) {
 	rec, ok := t.tenants.get(string(e.Tenant))
 	if !ok || len(rec.DataKey) == 0 {
 		return
@@ -157,9 +157,9 @@ func (t *tx) recordDestroyedKeys(e *command.Erasure) {
 	e.ShareID, e.DataKeySHA = rec.ShareID, sum[:]
 }
 
-// recordProgress copies what the command reports about the erasure's current step, such as a node's
+// recordErasureProgress copies what the command reports about the erasure's current step, such as a node's
 // confirmation, into the erasure e.
-func (t *tx) recordProgress(e *command.Erasure, cmd *command.AdvanceErasure) error {
+func (t *tx) recordErasureProgress(e *command.Erasure, cmd *command.AdvanceErasure) error {
 	switch {
 	case len(cmd.Waiting) > audit.MaxText:
 		return invalidCommandError("waiting", "The reason for waiting can have at most 512 bytes.")
@@ -200,25 +200,25 @@ func isConfirmedBy(e *command.Erasure, node string) bool {
 	})
 }
 
-// checkTransition returns an error if the erasure cannot move to the step next yet. A step that
+// checkErasureStepTransition returns an error if the erasure cannot move to the step next yet. A step that
 // destroys data cannot be skipped, and a step that retains data cannot be left early.
-func (t *tx) checkTransition(e *command.Erasure, next string) error {
-	if !isErasureStep(next) || !stepPrecedes(e.Step, next) {
+func (t *tx) checkErasureStepTransition(e *command.Erasure, next string) error {
+	if !isErasureStep(next) || !erasureStepPrecedes(e.Step, next) {
 		return invalidCommandError("next", "The next step must come after the current step.")
 	}
 	for _, s := range [...]string{command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify} {
-		if stepPrecedes(e.Step, s) && stepPrecedes(s, next) {
+		if erasureStepPrecedes(e.Step, s) && erasureStepPrecedes(s, next) {
 			return invalidCommandError("next", "The step "+s+" cannot be skipped.")
 		}
 	}
-	if stepPrecedes(e.Step, command.StepShred) && next == command.StepShred {
+	if erasureStepPrecedes(e.Step, command.StepShred) && next == command.StepShred {
 		if err := t.checkDataMayBeDestroyed(e); err != nil {
 			return err
 		}
 	}
 	switch e.Step {
 	case command.StepShred, command.StepSnapshots:
-		if missing := t.unconfirmedNode(e); missing != "" {
+		if missing := t.nodeYetToConfirmErasureStep(e); missing != "" {
 			return bulkhead.NewError(bulkhead.CodeErasureUnconfirmed, missing+" has not confirmed the step "+e.Step+" yet.")
 		}
 	case command.StepCertify:
@@ -244,9 +244,9 @@ func (t *tx) checkDataMayBeDestroyed(e *command.Erasure) error {
 	return nil
 }
 
-// unconfirmedNode describes a member that has not confirmed the current step, for an error message.
+// nodeYetToConfirmErasureStep describes a member that has not confirmed the current step, for an error message.
 // It returns "" if all have.
-func (t *tx) unconfirmedNode(e *command.Erasure) (missing string) {
+func (t *tx) nodeYetToConfirmErasureStep(e *command.Erasure) (missing string) {
 	if !isConfirmedBy(e, "") {
 		return "Every node"
 	}
@@ -264,7 +264,7 @@ func (t *tx) cancelErasure(cmd *command.CancelErasure) error {
 	if !ok || record.ID != cmd.ID {
 		return erasureNotFoundError(cmd.Tenant)
 	}
-	if !stepPrecedes(record.Step, command.StepShred) {
+	if !erasureStepPrecedes(record.Step, command.StepShred) {
 		return erasureInProgressError(cmd.Tenant)
 	}
 	rec, err := t.liveTenant(cmd.Tenant)
@@ -292,7 +292,7 @@ func (t *tx) setLegalHold(cmd *command.SetLegalHold) error {
 	if err := checkLegalHold(&h); err != nil {
 		return err
 	}
-	if record, ok := t.runningErasure(cmd.Tenant); ok && !stepPrecedes(record.Step, command.StepShred) {
+	if record, ok := t.runningErasure(cmd.Tenant); ok && !erasureStepPrecedes(record.Step, command.StepShred) {
 		return erasureInProgressError(cmd.Tenant)
 	}
 	t.legalHolds = t.legalHolds.put(string(cmd.Tenant), &h)
@@ -300,7 +300,7 @@ func (t *tx) setLegalHold(cmd *command.SetLegalHold) error {
 }
 
 func checkLegalHold(h *legalHold) error {
-	if h.Reason == "" || len(h.Reason) > audit.MaxText || h.By == "" || len(h.By) > maxTextLen {
+	if h.Reason == "" || len(h.Reason) > audit.MaxText || h.By == "" || len(h.By) > maxTextFieldBytes {
 		return invalidCommandError("reason", "A legal hold must have a reason of 1 to 512 bytes and an author of 1 to 256 bytes.")
 	}
 	return nil
@@ -325,7 +325,7 @@ func (t *tx) checkTenantUsable(id bulkhead.TenantID) error {
 // checkDataDestructionNotStarted returns an error if the destruction of the tenant's data has begun. Before
 // that, a worker may still run to produce the export.
 func (t *tx) checkDataDestructionNotStarted(id bulkhead.TenantID) error {
-	if record, ok := t.runningErasure(id); ok && !stepPrecedes(record.Step, command.StepShred) {
+	if record, ok := t.runningErasure(id); ok && !erasureStepPrecedes(record.Step, command.StepShred) {
 		return tenantErasingError(id)
 	}
 	return nil

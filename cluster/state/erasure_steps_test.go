@@ -25,7 +25,7 @@ func advanceErasure(e command.Erasure, next string, edit ...func(*command.Advanc
 // newActiveTenantFixture returns a fixture in which acme has keys, a data key, usage, a wrapped key, a grant, audit
 // records and its own provider with a price. A second tenant, globex, must survive acme's erasure.
 func newActiveTenantFixture(t testing.TB) *fixture {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt())
 	fx.mustApply(setDataKey("acme", "wrapped-data-key-of-acme"))
 	fx.mustApply(createKey("acme", "k2"))
@@ -145,9 +145,9 @@ func (fx *fixture) checkErased(t *testing.T) {
 	}
 }
 
-// TestErasureRedactsCachedResults checks that a retried command returns its original result without the
+// TestErasingTenantRemovesItsSecretsFromCachedCommandResults checks that a retried command returns its original result without the
 // erased tenant's secrets.
-func TestErasureRedactsCachedResults(t *testing.T) {
+func TestErasingTenantRemovesItsSecretsFromCachedCommandResults(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	ids := map[string]command.Command{
@@ -171,9 +171,9 @@ func TestErasureRedactsCachedResults(t *testing.T) {
 	}
 	v := fx.state.View()
 	size := 0
-	v.results.byID.scan("", func(_ string, d *cachedResult) bool { size += d.size(); return true })
-	if size != v.results.sizeBytes {
-		t.Errorf("the cached results have %d bytes, but the cache counts %d", size, v.results.sizeBytes)
+	v.commandResults.byID.scan("", func(_ string, d *cachedResult) bool { size += d.size(); return true })
+	if size != v.commandResults.sizeBytes {
+		t.Errorf("the cached results have %d bytes, but the cache counts %d", size, v.commandResults.sizeBytes)
 	}
 }
 
@@ -268,9 +268,9 @@ func TestDataDestructionWaitsForRetentionPeriod(t *testing.T) {
 	fx.mustApply(advanceErasure(e, command.StepShred))
 }
 
-// TestErasingTenantCanGetEncryptionKeyUntilDataDestructionBegins checks that an erasing tenant can still get
+// TestTenantBeingErasedCanCreateEncryptionKeyUntilDataDestructionBegins checks that an erasing tenant can still get
 // its first data key, because a worker must start to write the export.
-func TestErasingTenantCanGetEncryptionKeyUntilDataDestructionBegins(t *testing.T) {
+func TestTenantBeingErasedCanCreateEncryptionKeyUntilDataDestructionBegins(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	e := fx.mustApply(beginErasure("acme")).(command.Erasure)
@@ -343,7 +343,7 @@ func TestTenantWithDataCannotBeDeletedByApplyingManifests(t *testing.T) {
 		"data key": func(fx *fixture) { fx.mustApply(setDataKey("acme", "w")) },
 		"usage": func(fx *fixture) {
 			w := newFakeWorker(fx, "acme", "")
-			w.commit(w.nextReceipt(withoutAttribution))
+			w.commit(w.nextReceipt(clearKeyAndProjectFields))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

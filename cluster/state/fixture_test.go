@@ -30,8 +30,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// testSize returns short under -short and full otherwise.
-func testSize(short, full int) int {
+// sizeForTestMode returns short under -short and full otherwise.
+func sizeForTestMode(short, full int) int {
 	if testing.Short() {
 		return short
 	}
@@ -343,8 +343,8 @@ func (w *fakeWorker) beginEpoch(seed byte) *command.BeginEpoch {
 	return &command.BeginEpoch{Tenant: w.tenant, Node: "n1", PublicKey: w.signingKey.Public().(ed25519.PublicKey)}
 }
 
-// withoutAttribution removes the key, project, environment and service account from a receipt.
-func withoutAttribution(r *receipt.Receipt) {
+// clearKeyAndProjectFields removes the key, project, environment and service account from a receipt.
+func clearKeyAndProjectFields(r *receipt.Receipt) {
 	r.Key, r.Account = "", ""
 	r.Project, r.Env = "", ""
 }

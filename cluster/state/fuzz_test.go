@@ -33,7 +33,7 @@ func FuzzRestore(f *testing.F) {
 
 // FuzzParseRow tests the usage row parser directly, because checksums keep FuzzRestore from reaching it.
 func FuzzParseRow(f *testing.F) {
-	fx, w := newLedgerFixture(f)
+	fx, w := newBillingFixture(f)
 	w.commit(w.nextReceipt())
 	fx.state.View().Usage(func(r UsageRow) bool { f.Add(appendRow(nil, &r)); return true })
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -49,7 +49,7 @@ func FuzzParseRow(f *testing.F) {
 
 // FuzzApply checks that no command causes a panic or produces a state that does not survive a snapshot.
 func FuzzApply(f *testing.F) {
-	fx, w := newLedgerFixture(f)
+	fx, w := newBillingFixture(f)
 	fx.assignTenants()
 	fx.join(testNode("n2"))
 	fx.mustApply(fx.createJoinToken("unused"))
@@ -136,7 +136,7 @@ func FuzzRestoreMembers(f *testing.F) {
 	acme := *mustFind(base.tenants.get("acme"))
 	acme.Learners = nil // the snapshot has only one node
 	seed := [5][]byte{
-		jsonOf(f, clusterRecord{*base.cluster, base.nodesRev}), jsonOf(f, mustFind(base.nodes.get("n1"))),
+		jsonOf(f, clusterRecord{*base.cluster, base.nodeListRevision}), jsonOf(f, mustFind(base.nodes.get("n1"))),
 		jsonOf(f, mustFind(base.removedNodes.get("n3"))), jsonOf(f, mustFind(base.joinTokens.get("unused"))), jsonOf(f, tenantRecord{"acme", &acme}),
 	}
 	if err := New().Restore(membershipSnapshot(f, base, seed)); err != nil {

@@ -73,7 +73,7 @@ func replay(t *testing.T, log [][]byte) string {
 
 // newGoldenFixture returns a fixture whose log contains every command type, and rejections of many of them.
 func newGoldenFixture(t testing.TB) *fixture {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(
 		w.nextReceipt(),
 		w.nextReceipt(func(r *receipt.Receipt) {

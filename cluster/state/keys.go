@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	maxTextLen = 256 // maximum length of a key's owner, label and similar fields
-	maxIDLen   = 64  // maximum length of a key ID
+	maxTextFieldBytes = 256 // maximum length of a key's owner, label and similar fields
+	maxIDLen          = 64  // maximum length of a key ID
 
 	// maxImportedKeyLifetimeMillis is the maximum lifetime of an API key imported from another gateway, in
 	// milliseconds. The extra hour allows for a proposer whose clock is ahead.
@@ -22,7 +22,7 @@ const (
 
 func (t *tx) createKey(cmd *command.CreateKey) (command.Key, error) {
 	k := cmd.Key
-	k.Predecessor, t.resultSecretsTenant = "", k.Tenant
+	k.Predecessor, t.tenantWithSecretsInResult = "", k.Tenant
 	return t.addKey(k)
 }
 
@@ -70,7 +70,7 @@ func (t *tx) revokeKey(cmd *command.RevokeKey) (command.Key, error) {
 	if !ok {
 		return command.Key{}, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.ID))+".")
 	}
-	t.resultSecretsTenant = old.Tenant
+	t.tenantWithSecretsInResult = old.Tenant
 	if old.RevokedAt != 0 {
 		return *old, nil
 	}
@@ -157,7 +157,7 @@ func checkKey(k *command.Key) error {
 		return invalidCommandError("id", "A key ID must not start with the prefix that is reserved for signed-in users.")
 	case len(k.Hash) != sha256.Size && (len(k.Hash) != 0 || k.RevokedAt == 0): // an erasure deletes the hash
 		return invalidCommandError("hash", "A key must be given as a 32-byte SHA-256 hash.")
-	case max(len(k.Display), len(k.Owner), len(k.Service), len(k.Label), len(k.CreatedBy)) > maxTextLen:
+	case max(len(k.Display), len(k.Owner), len(k.Service), len(k.Label), len(k.CreatedBy)) > maxTextFieldBytes:
 		return invalidCommandError("owner", "The owner, service, label, creator and display text of a key can have at most 256 bytes each.")
 	case !isPrintableASCII(string(k.Successor), maxIDLen) || !isPrintableASCII(string(k.Predecessor), maxIDLen):
 		return invalidCommandError("successor", "A key ID must have 1 to 64 printable ASCII characters.")

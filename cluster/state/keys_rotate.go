@@ -44,7 +44,7 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	k.Service = cmp.Or(k.Service, old.Service)
 	k.Label = cmp.Or(k.Label, old.Label)
 	k.Predecessor = old.ID
-	t.resultSecretsTenant = k.Tenant
+	t.tenantWithSecretsInResult = k.Tenant
 	if made, err = t.addKey(k); err != nil {
 		return made, err
 	}

@@ -72,7 +72,7 @@ func TestAssignMovesTenantOnlyFromExpectedNode(t *testing.T) {
 	}
 }
 
-func TestAssignRejectsInvalidVoters(t *testing.T) {
+func TestAssigningTenantToNodeRejectsInvalidReplicaList(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	fx.mustApply(createTenant("globex"))
 	cmd := moveTenant("globex", "", "n1")
@@ -91,7 +91,7 @@ func TestAssignRejectsInvalidVoters(t *testing.T) {
 	}
 }
 
-func TestOnlyAssignedNodeCanStartTenantWorkerEpoch(t *testing.T) {
+func TestOnlyAssignedNodeCanRegisterNewWorkerForTenant(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	epoch := func(node string) *command.BeginEpoch {
 		return &command.BeginEpoch{Tenant: "acme", Node: node, PublicKey: make([]byte, 32)}
@@ -218,7 +218,7 @@ func TestForcedReplicaChangeRemovesOnlyVotersWhoseDisksAreLost(t *testing.T) {
 	}
 }
 
-func TestDeletedTenantIsUnassigned(t *testing.T) {
+func TestDeletedTenantIsRemovedFromItsNode(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	fx.mustApply(&command.Apply{Delete: refsOf(createTenant("acme").Upsert...)})
 	if got := fx.state.View().AssignedTo("n1"); len(got) != 0 {
@@ -232,7 +232,7 @@ func TestDeletedTenantIsUnassigned(t *testing.T) {
 	restoredCopy(t, fx.state)
 }
 
-func TestCachedResultsSurviveSnapshot(t *testing.T) {
+func TestCachedCommandResultsSurviveSnapshot(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	for i, cmd := range []command.Command{
 		fx.createJoinToken("x"), &command.JoinNode{Token: "x", Node: testNode("n4")}, startNode(testNode("n4"), "b"),

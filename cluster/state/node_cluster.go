@@ -149,7 +149,7 @@ func (t *tx) setFeatureLevel(cmd *command.SetLevel) error {
 	c := *t.cluster
 	c.Level = cmd.Level
 	t.cluster = &c
-	t.nodesRev = t.appliedIndex
+	t.nodeListRevision = t.appliedIndex
 	return nil
 }
 

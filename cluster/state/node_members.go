@@ -12,7 +12,7 @@ const (
 	maxNodes              = 7       // maximum number of members; more would slow down writes without adding safety
 	maxAddrLen            = 300     // maximum length of a node's address in bytes
 	maxVersionLen         = 128     // maximum length of a build version in bytes
-	maxRandomIDLen        = 64      // maximum length of a disk, boot, token or cluster ID
+	maxGeneratedIDLen     = 64      // maximum length of a disk, boot, token or cluster ID
 	maxNodeResourceAmount = 1 << 60 // upper bound for memory in bytes and for CPU in thousandths of a core
 )
 
@@ -167,17 +167,17 @@ func (t *tx) removeNode(cmd *command.RemoveNode) error {
 		t.storeTenantKeepingRev(id, &next)
 	}
 	t.nodes = t.nodes.del(n.ID)
-	t.sliceOffers = t.sliceOffers.del(n.ID)
+	t.gpuInventoriesByNode = t.gpuInventoriesByNode.del(n.ID)
 	t.removedNodes = t.removedNodes.put(n.ID, &removedNode{
 		ID: n.ID, Incarnation: n.Incarnation, DiskID: n.DiskID, RemovedAt: t.nowMillis,
 	})
-	t.nodesRev = t.appliedIndex
+	t.nodeListRevision = t.appliedIndex
 	return nil
 }
 
 func (t *tx) putNode(n *command.Node) {
 	t.nodes = t.nodes.put(n.ID, n)
-	t.nodesRev = t.appliedIndex
+	t.nodeListRevision = t.appliedIndex
 }
 
 // member returns a member of the cluster. It returns an error if the node was removed
@@ -234,7 +234,7 @@ func checkNode(n *command.Node) error {
 		return invalidCommandError("addr", "The address of a node must be a host:port that the other nodes can reach.")
 	case !validRandomID(n.DiskID):
 		return invalidCommandError("disk_id", "The disk ID must have 1 to 64 printable ASCII characters.")
-	case !isPrintableASCII(n.Boot, maxRandomIDLen):
+	case !isPrintableASCII(n.Boot, maxGeneratedIDLen):
 		return invalidCommandError("boot", "The boot ID can have at most 64 printable ASCII characters.")
 	case !isPrintableASCII(n.Version, maxVersionLen):
 		return invalidCommandError("version", "The build version can have at most 128 printable ASCII characters.")
@@ -254,7 +254,7 @@ func validCapacity(n int64) bool { return n >= 0 && n <= maxNodeResourceAmount }
 
 // validRandomID reports whether s is a valid random ID: 1 to 64 printable ASCII
 // characters.
-func validRandomID(s string) bool { return s != "" && isPrintableASCII(s, maxRandomIDLen) }
+func validRandomID(s string) bool { return s != "" && isPrintableASCII(s, maxGeneratedIDLen) }
 
 // validAddr reports whether s is host:port with a port from 1 to 65535.
 func validAddr(s string) bool {

@@ -122,7 +122,7 @@ func TestInitClusterRejectsInvalidFields(t *testing.T) {
 		"long address":   func(c *command.InitCluster) { c.Node.Addr = strings.Repeat("n", maxAddrLen) + ":1" },
 		"no disk ID":     func(c *command.InitCluster) { c.Node.DiskID = "" },
 		"disk ID":        func(c *command.InitCluster) { c.Node.DiskID = "a b" },
-		"boot":           func(c *command.InitCluster) { c.Node.Boot = strings.Repeat("b", maxRandomIDLen+1) },
+		"boot":           func(c *command.InitCluster) { c.Node.Boot = strings.Repeat("b", maxGeneratedIDLen+1) },
 		"version":        func(c *command.InitCluster) { c.Node.Version = strings.Repeat("v", maxVersionLen+1) },
 		"memory":         func(c *command.InitCluster) { c.Node.Capacity.MemoryBytes = -1 },
 		"cpu":            func(c *command.InitCluster) { c.Node.Capacity.CPUMilli = maxNodeResourceAmount + 1 },
@@ -181,7 +181,7 @@ func TestRetriedJoinAddsNodeOnce(t *testing.T) {
 	}
 }
 
-func TestJoinTokensExpireByCommandTimestamp(t *testing.T) {
+func TestJoinTokenExpiryIsJudgedByRaftCommandTimestamp(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	token := fx.createJoinToken("late")
 	fx.mustApply(token)
@@ -198,13 +198,13 @@ func TestJoinTokensExpireByCommandTimestamp(t *testing.T) {
 	fx.mustReject("token_unknown", &command.JoinNode{Token: "late", Node: testNode("n4")})
 }
 
-func TestJoinTokensAreValidatedAndLimited(t *testing.T) {
+func TestJoinTokensAreValidatedAndLimitedInNumber(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(initCluster("n1"))
 	good := fx.createJoinToken("good")
 	for name, edit := range map[string]func(*command.CreateJoinToken){
 		"no id":   func(c *command.CreateJoinToken) { c.ID = "" },
-		"id":      func(c *command.CreateJoinToken) { c.ID = strings.Repeat("i", maxRandomIDLen+1) },
+		"id":      func(c *command.CreateJoinToken) { c.ID = strings.Repeat("i", maxGeneratedIDLen+1) },
 		"key":     func(c *command.CreateJoinToken) { c.Key = []byte("short") },
 		"expired": func(c *command.CreateJoinToken) { c.ExpiresAt = fx.now.UnixMilli() },
 		"lifetime too long": func(c *command.CreateJoinToken) {
@@ -337,7 +337,7 @@ func TestLastNodeCannotBeRemoved(t *testing.T) {
 	fx.mustReject("last_node", &command.RemoveNode{ID: "n2"})
 }
 
-func TestFeatureLevelIsLimitedByOldestBuild(t *testing.T) {
+func TestClusterFeatureLevelCannotExceedWhatOldestNodeSupports(t *testing.T) {
 	fx := newThreeNodeFixture(t)
 	fx.mustApply(&command.SetLevel{Level: 1})
 	fx.mustReject("level_lowered", &command.SetLevel{Level: 0})
@@ -379,7 +379,7 @@ func TestNodeListRevisionChangesOnlyWithMembership(t *testing.T) {
 	}
 }
 
-func TestOnlySingleNodeMayOmitAddress(t *testing.T) {
+func TestNodeAddressIsOptionalOnlyInSingleNodeCluster(t *testing.T) {
 	withoutAddr := func(id string) command.Node {
 		n := testNode(id)
 		n.Addr = ""

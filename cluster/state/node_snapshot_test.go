@@ -69,7 +69,7 @@ func TestRestoreRejectsInconsistentMembership(t *testing.T) {
 			acme(v, (*tenant).clearPlacement)
 		},
 		"a cluster without an id":        func(v *View) { v.cluster = &Cluster{CACert: []byte{1}, CAKey: []byte{1}} },
-		"a nodes revision in the future": func(v *View) { v.nodesRev = v.appliedIndex + 1 },
+		"a nodes revision in the future": func(v *View) { v.nodeListRevision = v.appliedIndex + 1 },
 		"a Raft index in the future":     func(v *View) { node(v, "n1", func(n *command.Node) { n.RaftIndex = v.appliedIndex + 1 }) },
 		"no incarnation":                 func(v *View) { node(v, "n1", func(n *command.Node) { n.Incarnation = 0 }) },
 		"an old build":                   func(v *View) { node(v, "n1", func(n *command.Node) { n.Level = 0 }) },
@@ -198,7 +198,7 @@ func TestRandomMembershipChangesKeepInvariants(t *testing.T) {
 			cmd := drawMembershipCommand(rt, fx, rapid.SampledFrom([]string{"acme", "globex"}).Draw(rt, "tenant"))
 			result, err := fx.apply(cmd)
 			if err == nil {
-				checkInvariants(rt, before, fx.state.View(), cmd, result, incarnations)
+				checkMembershipInvariants(rt, before, fx.state.View(), cmd, result, incarnations)
 				changes++
 			}
 			if err := restoredCopy(t, fx.state).View().checkConsistency(); err != nil {
@@ -211,9 +211,9 @@ func TestRandomMembershipChangesKeepInvariants(t *testing.T) {
 	}
 }
 
-// checkInvariants checks the invariants after one accepted command. incarnations holds the latest incarnation
+// checkMembershipInvariants checks the invariants after one accepted command. incarnations holds the latest incarnation
 // of each node.
-func checkInvariants(rt *rapid.T, before, after *View, cmd command.Command, result any, incarnations map[string]uint64) {
+func checkMembershipInvariants(rt *rapid.T, before, after *View, cmd command.Command, result any, incarnations map[string]uint64) {
 	if n, ok := result.(command.Node); ok {
 		if _, join := cmd.(*command.JoinNode); join && n.Incarnation <= incarnations[n.ID] {
 			rt.Fatalf("node %s joined as incarnation %d after %d", n.ID, n.Incarnation, incarnations[n.ID])
@@ -234,7 +234,7 @@ func checkInvariants(rt *rapid.T, before, after *View, cmd command.Command, resu
 			rt.Fatalf("%T changed the voters of %s", cmd, id)
 		}
 		if ok && set.AcceptLoss {
-			checkAcceptedLoss(rt, before, old.Voters, t.Voters)
+			checkForcedVoterRemoval(rt, before, old.Voters, t.Voters)
 		} else if len(old.Voters) > 0 && (countMissing(old.Voters, t.Voters) > 1 || countMissing(t.Voters, old.Voters) > 1) {
 			rt.Fatalf("%T changed the voters of %s from %v to %v", cmd, id, old.Voters, t.Voters)
 		}
@@ -246,9 +246,9 @@ func checkInvariants(rt *rapid.T, before, after *View, cmd command.Command, resu
 	}
 }
 
-// checkAcceptedLoss checks that a forced change of a journal's voters (AcceptLoss) added no voter and removed
+// checkForcedVoterRemoval checks that a forced change of a journal's voters (AcceptLoss) added no voter and removed
 // only lost replicas.
-func checkAcceptedLoss(rt *rapid.T, before *View, old, now []command.Replica) {
+func checkForcedVoterRemoval(rt *rapid.T, before *View, old, now []command.Replica) {
 	if countMissing(now, old) > 0 && len(old) > 0 {
 		rt.Fatalf("accepting a loss added a voter: %v to %v", old, now)
 	}

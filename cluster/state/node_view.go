@@ -18,7 +18,7 @@ func (v *View) Cluster() (Cluster, bool) {
 
 // NodesRev returns the revision of the node list: the log index of the last command that changed the cluster
 // or a node, not counting RecordRaftIndexes. The method View.Changes does not report changes of nodes.
-func (v *View) NodesRev() uint64 { return v.nodesRev }
+func (v *View) NodesRev() uint64 { return v.nodeListRevision }
 
 // Nodes lists the members, sorted by ID.
 func (v *View) Nodes() []command.Node {

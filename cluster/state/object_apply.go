@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	maxRefPartBytes = 256 // maximum length of any part of a Ref in bytes
-	maxKeysInError  = 20  // maximum number of keys listed in an error
+	maxObjectRefFieldBytes  = 256 // maximum length of any part of a Ref in bytes
+	maxAPIKeysListedInError = 20  // maximum number of keys listed in an error
 )
 
 // applyObjects atomically deletes and then upserts manifest objects. It returns an error if an
@@ -72,7 +72,7 @@ func checkRefs(cmd *command.Apply) error {
 func checkRef(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
 		isModelName := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part) // may contain spaces and non-ASCII letters
-		if !isModelName && !isPrintableASCII(part, maxRefPartBytes) {
+		if !isModelName && !isPrintableASCII(part, maxObjectRefFieldBytes) {
 			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name contains characters that are not allowed.")
 		}
 	}
@@ -179,13 +179,13 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 // spec.
 func (t *tx) bumpDependentTenantRevs(ref manifest.Ref) {
 	if ref.Kind == manifest.KindSliceClaim {
-		t.sliceBindings = t.sliceBindings.del(bindingKey(ref.Tenant, ref.Name))
+		t.gpuSliceAllocations = t.gpuSliceAllocations.del(gpuAllocationKey(ref.Tenant, ref.Name))
 	}
 	switch id := tenantOf(ref); {
 	case id != "":
 		t.bumpTenantRev(id)
 	default:
-		t.platformRev = t.appliedIndex
+		t.platformConfigRevision = t.appliedIndex
 		t.change.platformChanged = true
 	}
 }
@@ -242,8 +242,8 @@ func (t *tx) checkKeysNotOrphaned(res *ApplyResult) error {
 		return nil
 	}
 	text := "Key " + keys[0] + " belongs to an object that would be deleted. Revoke it first."
-	if more := len(keys) - maxKeysInError; more > 0 {
-		keys = append(keys[:maxKeysInError], strconv.Itoa(more)+" more")
+	if more := len(keys) - maxAPIKeysListedInError; more > 0 {
+		keys = append(keys[:maxAPIKeysListedInError], strconv.Itoa(more)+" more")
 	}
 	if len(keys) > 1 {
 		text = "These keys belong to objects that would be deleted: " + strings.Join(keys, ", ") + ". Revoke them first."

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestApplyTwiceChangesNothing(t *testing.T) {
+func TestApplyingSameManifestsAgainChangesNothing(t *testing.T) {
 	fx := newFixture(t)
 	first := fx.mustApply(createTenant("acme")).(ApplyResult)
 	if len(first.Created) != 3 {
@@ -27,7 +27,7 @@ func TestApplyTwiceChangesNothing(t *testing.T) {
 	}
 }
 
-func TestApplyIsAllOrNothing(t *testing.T) {
+func TestApplyingManifestsIsAllOrNothing(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustReject("invalid_manifest", upsert(projectObject("acme", "second", "prod"), projectObject("nobody", "x", "prod")))
@@ -40,7 +40,7 @@ func TestApplyIsAllOrNothing(t *testing.T) {
 	})
 }
 
-func TestApplyRejectsInvalidChanges(t *testing.T) {
+func TestInvalidManifestChangesAreRejected(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(createKey("acme", "k1"))
@@ -133,8 +133,8 @@ func TestTenantRevisionChangesOnlyWhenItsConfigurationChanges(t *testing.T) {
 	moves("data key", false, false, setDataKey("acme", "w"))
 }
 
-func TestTenantReusingErasedNameInheritsOnlyFencingEpoch(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+func TestNewTenantWithErasedTenantsNameInheritsOnlyItsFencingToken(t *testing.T) {
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt())
 	fx.mustApply(setDataKey("acme", "first"))
 	old, _ := fx.state.View().Tenant("acme")

@@ -57,8 +57,8 @@ func TestEveryPriceBookVersionIsRetained(t *testing.T) {
 // versions of its own price book. The limit does not apply to the platform's price books.
 func TestTenantPriceHistoryIsBounded(t *testing.T) {
 	t.Parallel()
-	fx, _ := newLedgerFixture(t)
-	prices, wantChanges := testSize(100, 10_000), testSize(2, 13)
+	fx, _ := newBillingFixture(t)
+	prices, wantChanges := sizeForTestMode(100, 10_000), sizeForTestMode(2, 13)
 	if testing.Short() {
 		// Start with price histories that are so close to the size limit that only one more version of the
 		// smaller price book fits.

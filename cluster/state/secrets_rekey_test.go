@@ -49,7 +49,7 @@ func TestSuspendingAPIKeyUnderAnotherTenantIsRejected(t *testing.T) {
 	}
 }
 
-func TestOnlyTwelveMonthsOfSharedCostsAreKept(t *testing.T) {
+func TestTenantSharesOfPlatformCostsAreKeptForTwelveMonths(t *testing.T) {
 	fx := newFixture(t)
 	for n := range sharedCostsRetentionMonths + 1 {
 		fx.mustApply(&command.ShareCosts{Month: fmt.Sprintf("20%02d-11", 20+n)})

@@ -25,13 +25,13 @@ type Binding struct {
 
 // Offers returns the inventories that the nodes offer, sorted by node.
 func (v *View) Offers() []Offer {
-	return values(v.sliceOffers, "")
+	return values(v.gpuInventoriesByNode, "")
 }
 
 // Bindings returns the allocations for a tenant's GPU slice requests (claims), sorted by claim. A claim that
 // its node has not processed yet has no binding.
 func (v *View) Bindings(id bulkhead.TenantID) []Binding {
-	return values(v.sliceBindings, bindingKey(id, ""))
+	return values(v.gpuSliceAllocations, gpuAllocationKey(id, ""))
 }
 
 // offerSlices replaces the list of GPUs that a node offers to tenants. Existing allocations (bindings) stay,
@@ -43,7 +43,7 @@ func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	if err := checkGPUOffer(cmd); err != nil {
 		return err
 	}
-	t.sliceOffers = t.sliceOffers.put(cmd.Node, cmd)
+	t.gpuInventoriesByNode = t.gpuInventoriesByNode.put(cmd.Node, cmd)
 	return nil
 }
 
@@ -65,29 +65,29 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	if cmd.ClaimGeneration != claim.Meta.Generation {
 		return b, gpuSliceTakenError("The claim has changed since it was read.")
 	}
-	offer, ok := t.sliceOffers.get(cmd.Node)
+	offer, ok := t.gpuInventoriesByNode.get(cmd.Node)
 	if !ok || rec.Assigned != cmd.Node {
 		return b, notAssignedError(cmd.Tenant, cmd.Node)
 	}
 	b = Binding{BindSlice: *cmd, Generation: t.appliedIndex}
-	key := bindingKey(cmd.Tenant, cmd.Claim)
-	if old, ok := t.sliceBindings.get(key); ok && samePlacement(old.Placement, cmd.Placement) {
+	key := gpuAllocationKey(cmd.Tenant, cmd.Claim)
+	if old, ok := t.gpuSliceAllocations.get(key); ok && samePlacement(old.Placement, cmd.Placement) {
 		b.Generation = old.Generation
 	} else if cmd.Placement != nil {
 		if err := t.checkSliceCapacity(&b, claim.Object.Spec.(*manifest.SliceClaim), &offer.Inventory); err != nil {
 			return Binding{}, err
 		}
 	}
-	t.sliceBindings = t.sliceBindings.put(key, &b)
+	t.gpuSliceAllocations = t.gpuSliceAllocations.put(key, &b)
 	t.markTenantChanged(cmd.Tenant)
 	return b, nil
 }
 
-// unbindSlices deletes a tenant's GPU slice allocations (bindings), except those on the node keep.
-func (t *tx) unbindSlices(id bulkhead.TenantID, keep string) {
-	t.sliceBindings.scanPrefix(bindingKey(id, ""), func(key string, b *Binding) bool {
+// releaseGPUSlices deletes a tenant's GPU slice allocations (bindings), except those on the node keep.
+func (t *tx) releaseGPUSlices(id bulkhead.TenantID, keep string) {
+	t.gpuSliceAllocations.scanPrefix(gpuAllocationKey(id, ""), func(key string, b *Binding) bool {
 		if b.Node != keep {
-			t.sliceBindings = t.sliceBindings.del(key)
+			t.gpuSliceAllocations = t.gpuSliceAllocations.del(key)
 		}
 		return true
 	})
@@ -106,9 +106,9 @@ func claimRef(id bulkhead.TenantID, name string) manifest.Ref {
 	return manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: id, Name: name}
 }
 
-// bindingKey returns the tree key of a GPU slice allocation; allocations are sorted by tenant and by the name
+// gpuAllocationKey returns the tree key of a GPU slice allocation; allocations are sorted by tenant and by the name
 // of the request (claim).
-func bindingKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
+func gpuAllocationKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
 
 // samePlacement reports whether a and b are both nil or point to equal placements.
 func samePlacement(a, b *gpu.SlicePlacement) bool {
@@ -133,25 +133,25 @@ func checkSliceBinding(b *command.BindSlice) error {
 	return nil
 }
 
-// checkSliceBindings returns an error if the GPU slice allocations (bindings) contradict each other or the
+// checkGPUAllocations returns an error if the GPU slice allocations (bindings) contradict each other or the
 // rest of the state.
-func (v *View) checkSliceBindings() error {
+func (v *View) checkGPUAllocations() error {
 	var err error
-	v.sliceOffers.scan("", func(node string, _ *Offer) bool {
+	v.gpuInventoriesByNode.scan("", func(node string, _ *Offer) bool {
 		if _, ok := v.nodes.get(node); !ok {
 			err = fmt.Errorf("offer from %q, which is not a member", node)
 		}
 		return err == nil
 	})
-	v.sliceBindings.scan("", func(_ string, b *Binding) bool {
+	v.gpuSliceAllocations.scan("", func(_ string, b *Binding) bool {
 		rec, ok := v.tenants.get(string(b.Tenant))
-		_, offered := v.sliceOffers.get(b.Node)
+		_, offered := v.gpuInventoriesByNode.get(b.Node)
 		switch {
 		case !ok || v.sliceClaim(b.Tenant, b.Claim) == nil:
 			err = errors.New("it does not exist")
 		case !offered || rec.Assigned != b.Node:
 			err = fmt.Errorf("it is bound on %q, which does not run its tenant", b.Node)
-		case v.overlapsOtherBinding(b):
+		case v.overlapsOtherGPUAllocation(b):
 			err = errors.New("it overlaps another binding")
 		}
 		if err != nil {
@@ -162,12 +162,12 @@ func (v *View) checkSliceBindings() error {
 	return err
 }
 
-// overlapsOtherBinding reports whether the GPU slice allocation b shares part of a GPU with another allocation
+// overlapsOtherGPUAllocation reports whether the GPU slice allocation b shares part of a GPU with another allocation
 // on its node.
-func (v *View) overlapsOtherBinding(b *Binding) bool {
+func (v *View) overlapsOtherGPUAllocation(b *Binding) bool {
 	if b.Placement == nil {
 		return false
 	}
-	return slices.ContainsFunc(v.otherBindingsOnNode(b),
+	return slices.ContainsFunc(v.otherGPUAllocationsOnNode(b),
 		func(other *Binding) bool { return placementsOverlap(b.Placement, other.Placement) })
 }

@@ -60,9 +60,9 @@ func halfOfGPU(uuid string, start int) *gpu.SlicePlacement {
 	return &gpu.SlicePlacement{GPU: uuid, Profile: "3g.71gb", ID: 2, Start: start, Size: 4}
 }
 
-// bindClaim returns a command that allocates the part p of a GPU to a tenant's request (claim), or marks the
+// allocateGPUSlice returns a command that allocates the part p of a GPU to a tenant's request (claim), or marks the
 // request as pending if p is nil.
-func bindClaim(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice {
+func allocateGPUSlice(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice {
 	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, ClaimGeneration: 1, Node: node, Placement: p, State: "bound"}
 	if p == nil {
 		cmd.State, cmd.Reason = "pending", "no GPU has room"
@@ -78,11 +78,11 @@ func (fx *fixture) applySliceCommands() {
 	fx.mustReject("node_unknown", offerGPUs("n9"))
 	fx.mustApply(upsert(weightsObject(), claimObject("acme", "c1", false), claimObject("acme", "c2", true), modelObject("acme", "own", "c1")))
 	fx.mustReject("still_referenced", deleteObject(claimObject("acme", "c1", false)))
-	fx.mustApply(bindClaim("acme", "c1", "n2", nil))
-	fx.mustApply(bindClaim("acme", "c1", "n2", eighthOfGPU("GPU-a", 3)))
-	fx.mustReject("slice_taken", bindClaim("acme", "c2", "n2", halfOfGPU("GPU-a", 0)))
-	fx.mustApply(bindClaim("acme", "c2", "n2", halfOfGPU("GPU-a", 4)))
-	fx.mustReject("not_assigned", bindClaim("acme", "c2", "n1", nil))
+	fx.mustApply(allocateGPUSlice("acme", "c1", "n2", nil))
+	fx.mustApply(allocateGPUSlice("acme", "c1", "n2", eighthOfGPU("GPU-a", 3)))
+	fx.mustReject("slice_taken", allocateGPUSlice("acme", "c2", "n2", halfOfGPU("GPU-a", 0)))
+	fx.mustApply(allocateGPUSlice("acme", "c2", "n2", halfOfGPU("GPU-a", 4)))
+	fx.mustReject("not_assigned", allocateGPUSlice("acme", "c2", "n1", nil))
 }
 
 // newGPUFixture returns a fixture in which node n1 offers two GPUs. The tenant acme has the GPU slice requests
@@ -100,9 +100,11 @@ func newGPUFixture(t testing.TB) *fixture {
 
 func TestGPUSliceIsAllocatedOnlyWhereItFits(t *testing.T) {
 	type inventory = gpu.Inventory
-	acme := func(claim string, p *gpu.SlicePlacement) *command.BindSlice { return bindClaim("acme", claim, "n1", p) }
+	acme := func(claim string, p *gpu.SlicePlacement) *command.BindSlice {
+		return allocateGPUSlice("acme", claim, "n1", p)
+	}
 	globex := func(claim string, p *gpu.SlicePlacement) *command.BindSlice {
-		return bindClaim("globex", claim, "n1", p)
+		return allocateGPUSlice("globex", claim, "n1", p)
 	}
 	withState := func(state string, generation uint64, p *gpu.SlicePlacement) *command.BindSlice {
 		return &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: generation, Node: "n1", State: state, Placement: p}
@@ -153,8 +155,8 @@ func TestGPUSliceIsAllocatedOnlyWhereItFits(t *testing.T) {
 		{"GPU exclusive to the same tenant", nil, globex("only", eighthOfGPU("GPU-a", 0)), globex("c1", eighthOfGPU("GPU-a", 1)), ""},
 		{"unknown claim", nil, nil, acme("c9", nil), "object_not_found"},
 		{"wrong claim generation", nil, nil, withState("pending", 2, nil), taken},
-		{"unknown tenant", nil, nil, bindClaim("nobody", "c1", "n1", nil), "tenant_not_found"},
-		{"node without an offer", nil, nil, bindClaim("acme", "c1", "n2", nil), "not_assigned"},
+		{"unknown tenant", nil, nil, allocateGPUSlice("nobody", "c1", "n1", nil), "tenant_not_found"},
+		{"node without an offer", nil, nil, allocateGPUSlice("acme", "c1", "n2", nil), "not_assigned"},
 		{"bound without a placement", nil, nil, withState("bound", 1, nil), "invalid_command"},
 		{"pending with a placement", nil, nil, withState("pending", 1, eighthOfGPU("GPU-a", 0)), "invalid_command"},
 		{"unknown state", nil, nil, withState("asleep", 1, nil), "invalid_command"},
@@ -181,23 +183,23 @@ func TestGPUSliceIsAllocatedOnlyWhereItFits(t *testing.T) {
 	}
 }
 
-// TestGPUAllocationGenerationChangesOnlyWhenSliceMoves checks that an allocation keeps its generation number
+// TestGPUAllocationVersionChangesOnlyWhenItsLocationOnGPUChanges checks that an allocation keeps its generation number
 // when only its status changes, because the node's driver rejects calls with an outdated generation.
-func TestGPUAllocationGenerationChangesOnlyWhenSliceMoves(t *testing.T) {
+func TestGPUAllocationVersionChangesOnlyWhenItsLocationOnGPUChanges(t *testing.T) {
 	fx := newGPUFixture(t)
-	first := fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))).(Binding)
+	first := fx.mustApply(allocateGPUSlice("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))).(Binding)
 	fx.mustApply(offerGPUs("n1")) // both GPUs have disappeared
-	lost := bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))
+	lost := allocateGPUSlice("acme", "c1", "n1", eighthOfGPU("GPU-a", 0))
 	lost.State, lost.Reason = "lost", "the GPU has failed"
 	if b := fx.mustApply(lost).(Binding); b.Generation != first.Generation || b.State != "lost" {
 		t.Errorf("%+v after %+v", b, first)
 	}
-	if b := fx.mustApply(bindClaim("acme", "c1", "n1", nil)).(Binding); b.Generation != fx.logIndex {
+	if b := fx.mustApply(allocateGPUSlice("acme", "c1", "n1", nil)).(Binding); b.Generation != fx.logIndex {
 		t.Errorf("the generation did not change when the placement was removed: %+v", b)
 	}
 }
 
-func TestGPUAllocationIsReleasedWhenItsClaimTenantOrNodeGoesAway(t *testing.T) {
+func TestGPUAllocationIsReleasedWhenItsRequestOrTenantOrNodeGoesAway(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		end  func(fx *fixture)
@@ -218,9 +220,9 @@ func TestGPUAllocationIsReleasedWhenItsClaimTenantOrNodeGoesAway(t *testing.T) {
 				fx.mustApply(moveTenant("acme", at.Assigned, "n2"))
 			}
 			fx.mustApply(offerGPUs("n2", testGPU("GPU-a")))
-			fx.mustApply(bindClaim("acme", "c1", "n2", eighthOfGPU("GPU-a", 0)))
+			fx.mustApply(allocateGPUSlice("acme", "c1", "n2", eighthOfGPU("GPU-a", 0)))
 			fx.mustApply(offerGPUs("n3", testGPU("GPU-c")))
-			fx.mustReject("not_assigned", bindClaim("acme", "c1", "n3", eighthOfGPU("GPU-c", 0)))
+			fx.mustReject("not_assigned", allocateGPUSlice("acme", "c1", "n3", eighthOfGPU("GPU-c", 0)))
 			c.end(fx)
 			if list := fx.state.View().Bindings("acme"); len(list) > 0 {
 				t.Errorf("the binding still exists: %+v", list)
@@ -251,9 +253,9 @@ func TestInvalidGPUInventoryOfNodeIsRejected(t *testing.T) {
 	}
 }
 
-// TestHostedModelReferencesAreEnforced checks that routes and price books can name a hosted model as their
+// TestSelfHostedModelAndItsWeightsCannotBeDeletedWhileReferenced checks that routes and price books can name a hosted model as their
 // provider, and that neither a referenced model nor its weights can be deleted.
-func TestHostedModelReferencesAreEnforced(t *testing.T) {
+func TestSelfHostedModelAndItsWeightsCannotBeDeletedWhileReferenced(t *testing.T) {
 	fx := newGPUFixture(t)
 	book := priceBookObject("1")
 	book.Spec.(*manifest.PriceBook).Prices[0].Provider = "own"
@@ -288,7 +290,7 @@ func TestGPUSlicesNeverOverlap(t *testing.T) {
 // drawSliceCommand generates a random command about GPU slices. A BindSlice command gets the current
 // generation of the slice request that it refers to.
 func drawSliceCommand(rt *rapid.T, fx *fixture) command.Command {
-	cmd := drawRawSliceCommand(rt)
+	cmd := drawGPUSliceCommandIgnoringState(rt)
 	if b, ok := cmd.(*command.BindSlice); ok {
 		_, meta, _ := fx.state.View().Object(claimRef(b.Tenant, b.Claim))
 		b.ClaimGeneration = meta.Generation
@@ -296,7 +298,7 @@ func drawSliceCommand(rt *rapid.T, fx *fixture) command.Command {
 	return cmd
 }
 
-func drawRawSliceCommand(rt *rapid.T) command.Command {
+func drawGPUSliceCommandIgnoringState(rt *rapid.T) command.Command {
 	pick := func(of ...string) string { return rapid.SampledFrom(of).Draw(rt, "one") }
 	tenant, claim := pick("acme", "globex"), pick("c1", "c2", "c3", "only")
 	uuid := pick("GPU-a", "GPU-b")
@@ -312,13 +314,13 @@ func drawRawSliceCommand(rt *rapid.T) command.Command {
 	case 3:
 		return offerGPUs("n1", testGPU("GPU-a"), testGPU("GPU-b"))
 	case 4:
-		return bindClaim(tenant, claim, "n1", nil)
+		return allocateGPUSlice(tenant, claim, "n1", nil)
 	case 5:
-		return bindClaim(tenant, claim, "n1", &gpu.SlicePlacement{GPU: uuid})
+		return allocateGPUSlice(tenant, claim, "n1", &gpu.SlicePlacement{GPU: uuid})
 	case 6, 7:
-		return bindClaim(tenant, claim, "n1", halfOfGPU(uuid, rapid.IntRange(0, 5).Draw(rt, "start")))
+		return allocateGPUSlice(tenant, claim, "n1", halfOfGPU(uuid, rapid.IntRange(0, 5).Draw(rt, "start")))
 	}
-	return bindClaim(tenant, claim, "n1", eighthOfGPU(uuid, rapid.IntRange(0, 7).Draw(rt, "start")))
+	return allocateGPUSlice(tenant, claim, "n1", eighthOfGPU(uuid, rapid.IntRange(0, 7).Draw(rt, "start")))
 }
 
 // checkSliceInvariants fails the test if two bindings overlap or if two tenants share an exclusive GPU.
@@ -358,12 +360,12 @@ func checkSliceInvariants(rt *rapid.T, v *View) {
 func TestRestoreRejectsInconsistentGPUAllocations(t *testing.T) {
 	base := *newPopulatedFixture(t).state.View()
 	bound := func(v *View, edit func(*Binding)) {
-		b := *mustFind(v.sliceBindings.get(bindingKey("acme", "c1")))
+		b := *mustFind(v.gpuSliceAllocations.get(gpuAllocationKey("acme", "c1")))
 		edit(&b)
-		v.sliceBindings = v.sliceBindings.put(bindingKey(b.Tenant, b.Claim), &b)
+		v.gpuSliceAllocations = v.gpuSliceAllocations.put(gpuAllocationKey(b.Tenant, b.Claim), &b)
 	}
 	for name, edit := range map[string]func(*View){
-		"offer of an unknown node":    func(v *View) { v.sliceOffers = v.sliceOffers.put("n9", offerGPUs("n9")) },
+		"offer of an unknown node":    func(v *View) { v.gpuInventoriesByNode = v.gpuInventoriesByNode.put("n9", offerGPUs("n9")) },
 		"binding of an unknown claim": func(v *View) { bound(v, func(b *Binding) { b.Claim = "c9" }) },
 		"binding on another node":     func(v *View) { bound(v, func(b *Binding) { b.Node = "n2" }) },
 		"binding without a state":     func(v *View) { bound(v, func(b *Binding) { b.State = "" }) },

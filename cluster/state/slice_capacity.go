@@ -19,7 +19,7 @@ const (
 // names, or has too few resources left for it. These rules also apply when old logs are replayed, so they must
 // never change. For that reason they do not use package gpu, with which the nodes choose placements.
 func (t *tx) checkSliceCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
-	others, left := t.otherBindingsOnNode(b), inv.Host
+	others, left := t.otherGPUAllocationsOnNode(b), inv.Host
 	for _, o := range others {
 		left.CPUMilli -= o.Placement.CPUMilli
 		left.MemoryBytes -= o.Placement.MemoryBytes
@@ -90,9 +90,9 @@ func findProfile(c *gpu.Device, id int) *gpu.Profile {
 	return &c.Profiles[i]
 }
 
-// otherBindingsOnNode returns the GPU slice allocations other than b that occupy part of a GPU on b's node.
-func (v *View) otherBindingsOnNode(b *Binding) (list []*Binding) {
-	v.sliceBindings.scan("", func(_ string, o *Binding) bool {
+// otherGPUAllocationsOnNode returns the GPU slice allocations other than b that occupy part of a GPU on b's node.
+func (v *View) otherGPUAllocationsOnNode(b *Binding) (list []*Binding) {
+	v.gpuSliceAllocations.scan("", func(_ string, o *Binding) bool {
 		if o.Node == b.Node && o.Placement != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {
 			list = append(list, o)
 		}

@@ -19,7 +19,7 @@ func ClaimRequest(o manifest.Object) gpu.Request {
 
 // GPUAllocations returns the slices that are allocated on a node, sorted by tenant and claim.
 func (v *View) GPUAllocations(node string) (list []gpu.Allocation) {
-	v.sliceBindings.scan("", func(_ string, b *Binding) bool {
+	v.gpuSliceAllocations.scan("", func(_ string, b *Binding) bool {
 		if b.Node == node && b.Placement != nil {
 			list = append(list, gpu.Allocation{
 				Tenant: string(b.Tenant), Claim: b.Claim, Exclusive: v.sliceClaim(b.Tenant, b.Claim).ExclusiveGPU,

@@ -139,8 +139,8 @@ func (w *sectionWriter) writeHeader(v *View) {
 	b = binary.BigEndian.AppendUint16(b, 0)
 	b = binary.BigEndian.AppendUint64(b, v.appliedIndex)
 	b = binary.BigEndian.AppendUint64(b, uint64(v.clockMillis))
-	b = binary.BigEndian.AppendUint64(b, v.platformRev)
-	b = binary.BigEndian.AppendUint32(b, v.tenantSlotCount)
+	b = binary.BigEndian.AppendUint64(b, v.platformConfigRevision)
+	b = binary.BigEndian.AppendUint32(b, v.createdTenantCount)
 	w.put(b)
 	w.writeChecksum("header")
 }

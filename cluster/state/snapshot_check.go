@@ -15,12 +15,12 @@ import (
 
 // buildIndexes builds the indexes and counters that are not stored in snapshots.
 func (v *View) buildIndexes() error {
-	v.results.byID.scan("", func(id string, d *cachedResult) bool {
-		v.results.idsByIndex = v.results.idsByIndex.put(indexKey(d.Index), id)
-		v.results.sizeBytes += d.size()
+	v.commandResults.byID.scan("", func(id string, d *cachedResult) bool {
+		v.commandResults.idsByIndex = v.commandResults.idsByIndex.put(indexKey(d.Index), id)
+		v.commandResults.sizeBytes += d.size()
 		return true
 	})
-	if v.results.idsByIndex.len() != v.results.byID.len() {
+	if v.commandResults.idsByIndex.len() != v.commandResults.byID.len() {
 		return errors.New("two cached results have the same index")
 	}
 	v.tenants.scan("", func(id string, rec *tenant) bool {
@@ -60,7 +60,7 @@ func (v *View) indexKeys() error {
 // checkConsistency returns an error if the sections of the state contradict each other. Commands
 // rely on their consistency.
 func (v *View) checkConsistency() error {
-	err := errors.Join(v.checkNodes(), v.checkAuditCount(), v.checkSliceBindings())
+	err := errors.Join(v.checkNodes(), v.checkAuditRecordCount(), v.checkGPUAllocations())
 	objects := v.Objects(manifest.KindTenant)
 	for _, o := range objects {
 		if rec, ok := v.tenants.get(o.Name); !ok || rec.Deleted {
@@ -100,9 +100,9 @@ func (v *View) checkConsistency() error {
 	return err
 }
 
-// checkAuditCount returns an error if the sequence number of the last audit record differs from the total
+// checkAuditRecordCount returns an error if the sequence number of the last audit record differs from the total
 // number of records in all audit logs.
-func (v *View) checkAuditCount() error {
+func (v *View) checkAuditRecordCount() error {
 	var records uint64
 	v.auditLogs.scan("", func(_ string, l *audit.Log) bool { records += l.Size; return true })
 	if records != v.auditRecords.lastLineNumber {
@@ -162,7 +162,7 @@ func (v *View) checkPlacement(rec *tenant) error {
 // checkErasureConsistency returns an error if a tenant's record contradicts the state of its erasure.
 func (v *View) checkErasureConsistency(id bulkhead.TenantID, rec *tenant) error {
 	record, ok := v.runningErasure(id)
-	gone := ok && !stepPrecedes(record.Step, command.StepSnapshots)
+	gone := ok && !erasureStepPrecedes(record.Step, command.StepSnapshots)
 	switch {
 	case rec.Erasing != (ok && !gone), gone && !rec.Deleted:
 		return errors.New("its record does not match its erasure")

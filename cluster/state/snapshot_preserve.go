@@ -19,11 +19,11 @@ import (
 func (s *State) PreserveOnRestore(present *View) error {
 	v := *s.view.Load()
 	same := present.Continues(&v)
-	v.cluster, v.nodesRev = present.cluster, v.appliedIndex
+	v.cluster, v.nodeListRevision = present.cluster, v.appliedIndex
 	v.nodes, v.removedNodes = present.nodes, present.removedNodes
 	v.joinTokens = present.joinTokens
-	v.sliceOffers, v.sliceBindings = present.sliceOffers, tree[*Binding]{}
-	v.tenantSlotCount = max(v.tenantSlotCount, present.tenantSlotCount)
+	v.gpuInventoriesByNode, v.gpuSliceAllocations = present.gpuInventoriesByNode, tree[*Binding]{}
+	v.createdTenantCount = max(v.createdTenantCount, present.createdTenantCount)
 	present.nodes.scan("", func(id string, n *command.Node) bool {
 		kept := *n
 		kept.RaftIndex = min(n.RaftIndex, v.appliedIndex) // must not exceed the restored index; RecordRaftIndexes raises it again
@@ -32,8 +32,8 @@ func (s *State) PreserveOnRestore(present *View) error {
 	})
 	var err error
 	if same {
-		v.preserveAudit(present)
-		err = v.preserveJournals(present)
+		v.keepCurrentAuditLog(present)
+		err = v.keepCurrentJournalKeysAndPlacement(present)
 	} else {
 		v.resetAllJournals(present)
 	}
@@ -78,9 +78,9 @@ func (v *View) unassignTenantsOfUnknownNodes() {
 	})
 }
 
-// preserveAudit replaces the audit log of the restored state v with that of the live state present, because a
+// keepCurrentAuditLog replaces the audit log of the restored state v with that of the live state present, because a
 // restore must not remove audit records.
-func (v *View) preserveAudit(present *View) {
+func (v *View) keepCurrentAuditLog(present *View) {
 	if present.auditRecords.lastLineNumber == 0 {
 		return
 	}
@@ -89,11 +89,11 @@ func (v *View) preserveAudit(present *View) {
 	v.clockMillis = max(v.clockMillis, present.clockMillis) // no record may be later than the clock
 }
 
-// preserveJournals copies the encryption key and the location of every tenant's journal from the live state
+// keepCurrentJournalKeysAndPlacement copies the encryption key and the location of every tenant's journal from the live state
 // present into the restored state v, because the journal's files still exist and no other key can decrypt
 // them. The workers later resubmit the usage that the restored state lacks. A tenant that v does not have, or
 // whose name belongs to another tenant in v, is added without its API keys and other objects.
-func (v *View) preserveJournals(present *View) (err error) {
+func (v *View) keepCurrentJournalKeysAndPlacement(present *View) (err error) {
 	present.tenants.scan("", func(id string, current *tenant) bool {
 		saved, exists := v.tenants.get(id)
 		// Slot is a unique tenant number that is never reused, unlike a name
@@ -131,7 +131,7 @@ func (v *View) preserveJournals(present *View) (err error) {
 // addTenantMissingFromBackup adds a tenant from the current state, present, to the restored state v, and returns its
 // record with no committed usage. It first deletes the objects, keys and grants of any earlier tenant with
 // the same name, because they would give access to the current tenant.
-func (v *View) addTenantMissingFromBackup(present *View, id string, is *tenant) (tenant, error) {
+func (v *View) addTenantMissingFromBackup(present *View, id string, current *tenant) (tenant, error) {
 	for _, kind := range manifest.Kinds() {
 		for _, o := range v.ObjectsOf(kind, bulkhead.TenantID(id)) {
 			v.objects = v.objects.del(refKey(o.Ref))
@@ -141,14 +141,14 @@ func (v *View) addTenantMissingFromBackup(present *View, id string, is *tenant) 
 		v.keys, v.keyStats = v.keys.del(string(k.ID)), v.keyStats.del(string(k.ID))
 	}
 	for _, g := range v.Grants(bulkhead.TenantID(id)) {
-		v.grants = v.grants.del(grantKey(g.Tenant, g.ID))
+		v.logAccessGrants = v.logAccessGrants.del(grantKey(g.Tenant, g.ID))
 	}
 	frontier, err := new(receipt.Frontier).MarshalBinary()
 	ref := refKey(tenantRef(bulkhead.TenantID(id)))
 	if o, ok := present.objects.get(ref); ok {
 		v.objects, v.deletedObjectGenerations = v.objects.put(ref, o), v.deletedObjectGenerations.del(ref)
 	}
-	return tenant{Slot: is.Slot, Suspended: is.Suspended, Frontier: frontier}, err
+	return tenant{Slot: current.Slot, Suspended: current.Suspended, Frontier: frontier}, err
 }
 
 // Continues reports whether v is a later state of the same history as saved. Both must

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestRestoreKeepsLongerAuditLog checks that restoring a backup keeps the current audit log if that log
+// TestRestoringBackupKeepsAuditRecordsWrittenSince checks that restoring a backup keeps the current audit log if that log
 // extends the backup's log. Otherwise the backup's log is used.
-func TestRestoreKeepsLongerAuditLog(t *testing.T) {
+func TestRestoringBackupKeepsAuditRecordsWrittenSince(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(appendAudit(audit.Platform, audit.Platform))
 	old := restoredCopy(t, fx.state)
@@ -77,10 +77,10 @@ func TestRestoreKeepsDataKeysCreatedAfterBackup(t *testing.T) {
 	}
 }
 
-// TestRestoreDropsTenantsOfUnrelatedCluster restores the backup of a lost cluster on a new node that has its
+// TestRestoringBackupOfAnotherClusterDropsExistingTenants restores the backup of a lost cluster on a new node that has its
 // own tenants. They cannot be kept, because the Unix user IDs of their workers (derived from Tenant.Slot)
 // belong to other tenants in the backup.
-func TestRestoreDropsTenantsOfUnrelatedCluster(t *testing.T) {
+func TestRestoringBackupOfAnotherClusterDropsExistingTenants(t *testing.T) {
 	lost, fresh := newFixture(t), newFixture(t)
 	lost.mustApply(initCluster("n1"))
 	lost.mustApply(createTenant("a"))
@@ -121,7 +121,7 @@ func TestRestoreKeepsNewTenantThatReusedErasedTenantsName(t *testing.T) {
 // by restoring a backup on new machines. In both cases a worker with an empty journal can add usage to what
 // was committed before.
 func TestUsageCommitsContinueAfterTenantJournalIsDiscarded(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	fx.mustApply(appendAudit(audit.Platform))
 	fx.mustApply(setDataKey("acme", "old"))
 	w.commit(w.nextReceipt(), w.nextReceipt(), w.nextReceipt())
@@ -192,7 +192,7 @@ func TestRestoreKeepsCurrentMembers(t *testing.T) {
 // TestRestoreKeepsTenantJournalStartedAfterBackup checks that the tenant continues with its new log and that
 // the log's records are committed from the beginning.
 func TestRestoreKeepsTenantJournalStartedAfterBackup(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	fx.mustApply(appendAudit(audit.Platform))
 	fx.mustApply(setDataKey("acme", "old"))
 	w.commit(w.nextReceipt(), w.nextReceipt())

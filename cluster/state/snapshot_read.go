@@ -107,9 +107,9 @@ func (r *sectionReader) readHeader(v *View) error {
 	}
 	v.appliedIndex = binary.BigEndian.Uint64(b[8:])
 	v.clockMillis = int64(binary.BigEndian.Uint64(b[16:]))
-	v.platformRev = binary.BigEndian.Uint64(b[24:])
-	v.tenantSlotCount = binary.BigEndian.Uint32(b[32:])
-	if v.clockMillis < 0 || v.platformRev > v.appliedIndex {
+	v.platformConfigRevision = binary.BigEndian.Uint64(b[24:])
+	v.createdTenantCount = binary.BigEndian.Uint32(b[32:])
+	if v.clockMillis < 0 || v.platformConfigRevision > v.appliedIndex {
 		return fmt.Errorf("%w: header out of range", ErrSnapshot)
 	}
 	return nil

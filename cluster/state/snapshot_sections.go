@@ -30,11 +30,11 @@ func sections() []sectionDef {
 	return []sectionDef{
 		{1, "objects", 1, jsonCodec(func(v *View) *tree[*object] { return &v.objects }, objectRecordKey)},
 		{2, "deleted objects", 1, treeCodec(func(v *View) *tree[uint64] { return &v.deletedObjectGenerations },
-			appendRetiredGeneration, parseRetiredGeneration)},
+			appendDeletedObjectGeneration, parseDeletedObjectGeneration)},
 		{3, "tenants", 1, treeCodec(func(v *View) *tree[*tenant] { return &v.tenants }, appendTenant, parseTenant)},
 		{4, "keys", 1, jsonCodec(func(v *View) *tree[*command.Key] { return &v.keys }, apiKeyRecordKey)},
 		{5, "usage", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.usage }, appendUsage, parseUsage)},
-		{6, "command results", 1, jsonCodec(func(v *View) *tree[*cachedResult] { return &v.results.byID }, resultRecordKey)},
+		{6, "command results", 1, jsonCodec(func(v *View) *tree[*cachedResult] { return &v.commandResults.byID }, resultRecordKey)},
 		{7, "cluster", 1, clusterCodec()},
 		{8, "nodes", 1, jsonCodec(func(v *View) *tree[*command.Node] { return &v.nodes }, nodeRecordKey)},
 		{9, "removed nodes", 1, jsonCodec(func(v *View) *tree[*removedNode] { return &v.removedNodes }, removedNodeRecordKey)},
@@ -42,16 +42,16 @@ func sections() []sectionDef {
 		{11, "audit logs", 1, jsonCodec(func(v *View) *tree[*audit.Log] { return &v.auditLogs }, auditLogRecordKey)},
 		{12, "audit records", 1, treeCodec(func(v *View) *tree[*AuditLine] { return &v.auditRecords.lines },
 			appendAuditRecord, parseAuditRecord)},
-		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.auditCheckpoints }, anchorRecordKey)},
+		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.auditCheckpoints }, auditCheckpointRecordKey)},
 		{14, "key statistics", 1, jsonCodec(func(v *View) *tree[*keyStats] { return &v.keyStats }, keyStatsRecordKey)},
-		{15, "wrapped keys", 1, jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wrappedKeys }, wrappedKeyRecordKey)},
-		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, grantRecordKey)},
+		{15, "wrapped keys", 1, jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.oneTimeKeyDeliveries }, wrappedKeyRecordKey)},
+		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.logAccessGrants }, grantRecordKey)},
 		{17, "erasures", 1, jsonCodec(func(v *View) *tree[*erasure] { return &v.erasures }, erasureRecordKey)},
 		{18, "holds", 1, jsonCodec(func(v *View) *tree[*legalHold] { return &v.legalHolds }, legalHoldRecordKey)},
-		{19, "offers", 1, jsonCodec(func(v *View) *tree[*Offer] { return &v.sliceOffers }, offerRecordKey)},
-		{20, "bindings", 1, jsonCodec(func(v *View) *tree[*Binding] { return &v.sliceBindings }, bindingRecordKey)},
+		{19, "offers", 1, jsonCodec(func(v *View) *tree[*Offer] { return &v.gpuInventoriesByNode }, gpuInventoryRecordKey)},
+		{20, "bindings", 1, jsonCodec(func(v *View) *tree[*Binding] { return &v.gpuSliceAllocations }, gpuAllocationRecordKey)},
 		{21, "usage archives", 1, jsonCodec(func(v *View) *tree[*command.ArchiveUsage] { return &v.usageArchives }, usageArchiveRecordKey)},
-		{22, "archived totals", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.archivedTotals }, appendUsage, parseUsage)},
+		{22, "archived totals", 1, treeCodec(func(v *View) *tree[packedTotals] { return &v.archivedUsageTotals }, appendUsage, parseUsage)},
 		{23, "archived receipts", 1, jsonCodec(func(v *View) *tree[*command.ArchiveReceipts] { return &v.receiptArchives },
 			receiptArchiveKey)},
 		{24, "alerts", 1, jsonCodec(func(v *View) *tree[*command.Alert] { return &v.alerts }, alertRecordKey)},
@@ -123,17 +123,17 @@ func objectRecordKey(_ *View, o *object) (string, error) {
 	return refKey(o.Object.Ref), nil
 }
 
-type retiredGenerationRecord struct {
+type deletedObjectGenerationRecord struct {
 	Ref        string `json:"ref"`
 	Generation uint64 `json:"generation"`
 }
 
-func appendRetiredGeneration(_ []byte, ref string, gen uint64) ([]byte, error) {
-	return json.Marshal(retiredGenerationRecord{ref, gen})
+func appendDeletedObjectGeneration(_ []byte, ref string, gen uint64) ([]byte, error) {
+	return json.Marshal(deletedObjectGenerationRecord{ref, gen})
 }
 
-func parseRetiredGeneration(_ *View, rec []byte) (string, uint64, error) {
-	var x retiredGenerationRecord
+func parseDeletedObjectGeneration(_ *View, rec []byte) (string, uint64, error) {
+	var x deletedObjectGenerationRecord
 	err := json.Unmarshal(rec, &x)
 	return x.Ref, x.Generation, err
 }
@@ -152,7 +152,7 @@ func parseTenant(v *View, rec []byte) (string, *tenant, error) {
 	if err := json.Unmarshal(rec, &x); err != nil {
 		return "", nil, err
 	}
-	if x.Tenant == nil || x.Tenant.Slot >= v.tenantSlotCount || x.Tenant.Rev > v.appliedIndex {
+	if x.Tenant == nil || x.Tenant.Slot >= v.createdTenantCount || x.Tenant.Rev > v.appliedIndex {
 		return "", nil, fmt.Errorf("tenant %q out of range", x.ID)
 	}
 	var f receipt.Frontier
@@ -200,7 +200,7 @@ func clusterCodec() sectionCodec {
 		},
 		write: func(v *View, put func([]byte, error) bool) {
 			if v.cluster != nil {
-				put(json.Marshal(clusterRecord{*v.cluster, v.nodesRev}))
+				put(json.Marshal(clusterRecord{*v.cluster, v.nodeListRevision}))
 			}
 		},
 		read: func(v *View) (func([]byte) error, func()) {
@@ -212,7 +212,7 @@ func clusterCodec() sectionCodec {
 				if v.cluster != nil || c.Rev > v.appliedIndex {
 					return errors.New("more than one cluster record, or one with an index beyond the snapshot")
 				}
-				v.cluster, v.nodesRev = &c.Cluster, c.Rev
+				v.cluster, v.nodeListRevision = &c.Cluster, c.Rev
 				return checkCluster(v.cluster)
 			}, func() {}
 		},
@@ -277,7 +277,7 @@ func auditArchiveRecordKey(v *View, c *command.ArchiveAudit) (string, error) {
 	return indexKey(c.First), checkAuditArchive(c)
 }
 
-func anchorRecordKey(v *View, a *command.Anchor) (string, error) {
+func auditCheckpointRecordKey(v *View, a *command.Anchor) (string, error) {
 	if log, ok := v.auditLogs.get(a.Log); !ok || a.Size > log.Size {
 		return "", fmt.Errorf("checkpoint of size %d exceeds the log %q", a.Size, a.Log)
 	}
@@ -310,11 +310,11 @@ func legalHoldRecordKey(_ *View, h *legalHold) (string, error) {
 	return string(h.Tenant), checkLegalHold(h)
 }
 
-func offerRecordKey(_ *View, o *Offer) (string, error) { return o.Node, checkGPUOffer(o) }
+func gpuInventoryRecordKey(_ *View, o *Offer) (string, error) { return o.Node, checkGPUOffer(o) }
 
-func bindingRecordKey(v *View, b *Binding) (string, error) {
+func gpuAllocationRecordKey(v *View, b *Binding) (string, error) {
 	if b.Generation > v.appliedIndex {
 		return "", fmt.Errorf("binding of claim %q has an index beyond the snapshot", b.Claim)
 	}
-	return bindingKey(b.Tenant, b.Claim), checkSliceBinding(&b.BindSlice)
+	return gpuAllocationKey(b.Tenant, b.Claim), checkSliceBinding(&b.BindSlice)
 }

@@ -38,7 +38,7 @@ func restoredCopy(t testing.TB, st *State) *State {
 
 // newPopulatedFixture returns a fixture with records in most snapshot sections.
 func newPopulatedFixture(t testing.TB) *fixture {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt(), w.nextReceipt(unknownCost(9)))
 	fx.mustApply(createTenant("gone"))
 	fx.mustApply(&command.Apply{Delete: refsOf(createTenant("gone").Upsert...)})
@@ -60,7 +60,7 @@ func newPopulatedFixture(t testing.TB) *fixture {
 	fx.mustApply(beginErasure("left"))
 	fx.mustApply(upsert(claimObject("acme", "c1", false)))
 	fx.mustApply(offerGPUs("n1", testGPU("GPU-a")))
-	fx.mustApply(bindClaim("acme", "c1", "n1", eighthOfGPU("GPU-a", 0)))
+	fx.mustApply(allocateGPUSlice("acme", "c1", "n1", eighthOfGPU("GPU-a", 0)))
 	return fx
 }
 
@@ -72,7 +72,7 @@ func TestRestoreRejectsCorruptSnapshot(t *testing.T) {
 	// Each attempt parses everything before the corruption, so testing every byte would be slow. Test
 	// every byte at the start and then use a stride, which is short enough to hit every field unless
 	// -short is set.
-	exhaustive, stride := testSize(128, 512), testSize(127, 7)
+	exhaustive, stride := sizeForTestMode(128, 512), sizeForTestMode(127, 7)
 	for i := range len(raw) {
 		if i >= exhaustive && i%stride != 0 {
 			continue
@@ -140,15 +140,15 @@ func TestSkippedUnknownCommandOnlyAdvancesLogIndex(t *testing.T) {
 	}
 }
 
-// formatIndexes formats the derived indexes and counters of a view, which are not part of its snapshot.
-func formatIndexes(v *View) string {
+// formatDerivedIndexes formats the derived indexes and counters of a view, which are not part of its snapshot.
+func formatDerivedIndexes(v *View) string {
 	var all []string
 	v.tenantsByNode.scan("", func(key string, _ bool) bool { all = append(all, key); return true })
 	v.keyIDsByHash.scan("", func(hash string, id bulkhead.KeyID) bool {
 		all = append(all, fmt.Sprintf("%x %s", hash, id))
 		return true
 	})
-	all = append(all, fmt.Sprint(v.auditRecords.lastLineNumber, v.auditRecords.sizeBytes, v.results.sizeBytes))
+	all = append(all, fmt.Sprint(v.auditRecords.lastLineNumber, v.auditRecords.sizeBytes, v.commandResults.sizeBytes))
 	return fmt.Sprint(all)
 }
 
@@ -156,7 +156,7 @@ func formatIndexes(v *View) string {
 // from its own snapshot at random points. Both must end with the same content.
 func TestFullReplayEqualsSnapshotPlusLaterCommands(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		fx, first := newLedgerFixture(t)
+		fx, first := newBillingFixture(t)
 		if rapid.Bool().Draw(rt, "with an erasure in progress") {
 			fx.mustApply(setDataKey("acme", "w"))
 			e := fx.mustApply(beginErasure("acme")).(command.Erasure)
@@ -181,7 +181,7 @@ func TestFullReplayEqualsSnapshotPlusLaterCommands(t *testing.T) {
 				twin = restoredCopy(t, twin)
 			}
 		}
-		if formatIndexes(fx.state.View()) != formatIndexes(twin.View()) {
+		if formatDerivedIndexes(fx.state.View()) != formatDerivedIndexes(twin.View()) {
 			rt.Fatal("the indexes differ")
 		}
 		if checksumOf(t, fx.state.View()) != checksumOf(t, twin.View()) {
@@ -220,7 +220,7 @@ func drawCommand(rt *rapid.T, fx *fixture, workers *[]*fakeWorker) command.Comma
 	case 8:
 		return setDataKey(name(), key())
 	}
-	return drawBatch(rt, fx, workers, name(), key())
+	return drawReceiptBatchCommand(rt, fx, workers, name(), key())
 }
 
 // drawAccessCommand draws a command that concerns key rotation, access grants, the audit log or an erasure.
@@ -280,9 +280,9 @@ func drawErasureStep(rt *rapid.T, fx *fixture, tenant bulkhead.TenantID) command
 	return cmd
 }
 
-// drawBatch draws a batch of receipts from the latest worker or from a fenced worker, or a command that
+// drawReceiptBatchCommand draws a batch of receipts from the latest worker or from a fenced worker, or a command that
 // begins the epoch of a new worker.
-func drawBatch(rt *rapid.T, fx *fixture, workers *[]*fakeWorker, tenant, key string) command.Command {
+func drawReceiptBatchCommand(rt *rapid.T, fx *fixture, workers *[]*fakeWorker, tenant, key string) command.Command {
 	if rapid.IntRange(0, 5).Draw(rt, "epoch") == 0 {
 		w := &fakeWorker{fx: fx, tenant: bulkhead.TenantID(tenant), keyID: bulkhead.KeyID(key)}
 		*workers = append(*workers, w)

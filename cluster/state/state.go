@@ -18,11 +18,11 @@ type State struct {
 
 // View is the immutable state at one log index.
 type View struct {
-	appliedIndex uint64 // Raft log index of the last applied command
-	clockMillis  int64  // highest timestamp of any command so far, Unix milliseconds
-	platformRev  uint64 // log index of the last change of a manifest object that belongs to no tenant
+	appliedIndex           uint64 // Raft log index of the last applied command
+	clockMillis            int64  // highest timestamp of any command so far, Unix milliseconds
+	platformConfigRevision uint64 // log index of the last change of a manifest object that belongs to no tenant
 	// number of tenants ever created; the next tenant gets it as its unique number (Tenant.Slot)
-	tenantSlotCount uint32
+	createdTenantCount uint32
 
 	objects tree[*object] // manifest objects, by refKey
 	// last generation of deleted price books, providers and hosted models, by refKey
@@ -34,34 +34,34 @@ type View struct {
 	usage                    tree[packedTotals]             // usage totals that are not archived yet, by UsageRow.key
 	usageArchives            tree[*command.ArchiveUsage]    // files of archived usage, by usageArchiveKey
 	receiptArchives          tree[*command.ArchiveReceipts] // files of archived receipts, by receiptArchiveKey
-	archivedTotals           tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
-	// results of the latest commands, so that a retried command is not applied twice
-	results resultCache
+	archivedUsageTotals      tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
+	// commandResults of the latest commands, so that a retried command is not applied twice
+	commandResults resultCache
 
 	usageCorrections tree[*Correction]         // corrections of charges, by correctionKey
 	alerts           tree[*command.Alert]      // usage alerts, by alertKey
 	sharedCosts      tree[*command.ShareCosts] // tenants' shares of the platform's costs, by month
 	priceHistory     tree[*priceBookDelta]     // former versions of price books, by priceBookDeltaKey
 
-	cluster       *Cluster            // nil until InitCluster is applied
-	nodesRev      uint64              // index of the last change of the cluster or its nodes, except by RecordRaftIndexes
-	nodes         tree[*command.Node] // members, by ID
-	removedNodes  tree[*removedNode]  // former members, by ID
-	joinTokens    tree[*joinToken]    // by ID
-	tenantsByNode tree[bool]          // set of assignments, keyed by node ID and tenant ID joined with a NUL byte
+	cluster          *Cluster            // nil until InitCluster is applied
+	nodeListRevision uint64              // index of the last change of the cluster or its nodes, except by RecordRaftIndexes
+	nodes            tree[*command.Node] // members, by ID
+	removedNodes     tree[*removedNode]  // former members, by ID
+	joinTokens       tree[*joinToken]    // by ID
+	tenantsByNode    tree[bool]          // set of assignments, keyed by node ID and tenant ID joined with a NUL byte
 
 	auditRecords     auditRecords          // recent audit records
 	auditLogs        tree[*audit.Log]      // size and last hash of each audit log, by name
 	auditCheckpoints tree[*command.Anchor] // newest signed checkpoint of each audit log, by log name
 	keyStats         tree[*keyStats]       // request count and time of last use of each API key, by key ID
 	// encrypted API keys that await their one-time retrieval, by ID
-	wrappedKeys tree[*command.CreateWrappedKey]
+	oneTimeKeyDeliveries tree[*command.CreateWrappedKey]
 	// access grants, keyed by tenant ID and grant ID joined with a NUL byte
-	grants        tree[*command.AccessGrant]
-	erasures      tree[*erasure]   // running and finished erasures of tenants' data, by erasureKey
-	legalHolds    tree[*legalHold] // by tenant
-	sliceOffers   tree[*Offer]     // resources that each node offers for GPU slices, by node ID
-	sliceBindings tree[*Binding]   // allocated GPU slices, by bindingKey
+	logAccessGrants      tree[*command.AccessGrant]
+	erasures             tree[*erasure]   // running and finished erasures of tenants' data, by erasureKey
+	legalHolds           tree[*legalHold] // by tenant
+	gpuInventoriesByNode tree[*Offer]     // resources that each node offers for GPU slices, by node ID
+	gpuSliceAllocations  tree[*Binding]   // allocated GPU slices, by gpuAllocationKey
 
 	changes       changeFeed // changes made by the latest commands; not replicated
 	rollbackCount uint64     // number of restores of an older state; not replicated

@@ -66,13 +66,13 @@ func (t *tx) createTenant(id bulkhead.TenantID) error {
 	if err != nil {
 		return fmt.Errorf("tree of tenant %s: %w", id, err)
 	}
-	rec := tenant{Slot: t.tenantSlotCount, Frontier: frontier}
+	rec := tenant{Slot: t.createdTenantCount, Frontier: frontier}
 	if old, ok := t.tenants.get(string(id)); ok {
 		rec.Epoch = old.Epoch
-		t.moveUsageToDeletedTenantName(id)
+		t.detachUsageOfDeletedTenant(id)
 		t.moveAndAnonymizeCorrections(id, "("+string(id)+")")
 	}
-	t.tenantSlotCount++
+	t.createdTenantCount++
 	t.storeTenantAndBumpRev(id, &rec)
 	return nil
 }
@@ -86,7 +86,7 @@ func (t *tx) dropTenant(id bulkhead.TenantID) {
 	next.DataKey, next.ShareID = nil, nil
 	next.clearPlacement()
 	t.storeTenantAndBumpRev(id, &next)
-	t.unbindSlices(id, "")
+	t.releaseGPUSlices(id, "")
 	t.alerts = t.alerts.delPrefix(alertKey(id, ""))
 }
 
@@ -142,7 +142,7 @@ func (t *tx) setDataKey(cmd *command.SetDataKey) (current command.DataKey, err e
 	if err != nil {
 		return current, err
 	}
-	t.resultSecretsTenant = cmd.Tenant
+	t.tenantWithSecretsInResult = cmd.Tenant
 	if len(rec.DataKey) > 0 {
 		return command.DataKey{Wrapped: rec.DataKey, ShareID: rec.ShareID}, nil
 	}
@@ -199,7 +199,7 @@ func (t *tx) storeTenantKeepingRev(id bulkhead.TenantID, rec *tenant) {
 		if rec.Assigned != "" {
 			t.tenantsByNode = t.tenantsByNode.put(nodeTenantKey(rec.Assigned, id), true)
 		}
-		t.unbindSlices(id, rec.Assigned)
+		t.releaseGPUSlices(id, rec.Assigned)
 	}
 	t.tenants = t.tenants.put(string(id), rec)
 	t.markTenantChanged(id)

@@ -122,8 +122,8 @@ func depth[V any](n *treeNode[V]) int {
 	return 1 + max(depth(n.left), depth(n.right))
 }
 
-// TestTreeStaysShallow inserts sequential keys, the worst case for an unbalanced tree.
-func TestTreeStaysShallow(t *testing.T) {
+// TestTreeStaysBalancedWithSequentialKeys inserts sequential keys, the worst case for an unbalanced tree.
+func TestTreeStaysBalancedWithSequentialKeys(t *testing.T) {
 	var tr tree[int]
 	for i := range 1 << 14 {
 		tr = tr.put(fmt.Sprintf("%08d", i), i)

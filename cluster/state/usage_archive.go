@@ -34,7 +34,7 @@ func (v *View) UsageArchives(tenant bulkhead.TenantID) []command.ArchiveUsage {
 // broken down by project, API key or requested model, and are dated on the first day of the month.
 func (v *View) ArchivedTotals(c *command.ArchiveUsage) []UsageRow {
 	var out []UsageRow
-	v.archivedTotals.scanPrefix(string(c.Tenant)+"\x00", func(key string, p packedTotals) bool {
+	v.archivedUsageTotals.scanPrefix(string(c.Tenant)+"\x00", func(key string, p packedTotals) bool {
 		if r := new(UsageRow).unpack(key, p); strings.HasPrefix(r.Day, c.Month) {
 			out = append(out, *r)
 		}
@@ -94,14 +94,14 @@ func (t *tx) archiveUsage(cmd *command.ArchiveUsage) error {
 	if !bytes.Equal(digest, cmd.Digest) || (len(rows) == 0 && !onlyAddsStatement) {
 		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The tenant's usage up to this day does not match the file.")
 	}
-	t.markArchivedRows(rows)
+	t.markRowsPendingArchival(rows)
 	t.usageArchives = t.usageArchives.put(nextKey, cmd)
 	return nil
 }
 
-// markArchivedRows marks the rows as contained in the tenant's pending archive file. Usage that is
+// markRowsPendingArchival marks the rows as contained in the tenant's pending archive file. Usage that is
 // committed later then goes into new rows.
-func (t *tx) markArchivedRows(rows []*UsageRow) {
+func (t *tx) markRowsPendingArchival(rows []*UsageRow) {
 	for _, r := range rows {
 		if r.ArchiveMark != "" {
 			continue
@@ -136,17 +136,17 @@ func (t *tx) addToArchivedTotals(r *UsageRow, month string, room *int) {
 	bare := &UsageRow{Tenant: r.Tenant, CostCenter: r.CostCenter, Hosting: r.Hosting, Dimensions: receipt.Dimensions{
 		Day: month + "-01", Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 	}}
-	if _, known := t.archivedTotals.get(bare.key()); !known {
+	if _, known := t.archivedUsageTotals.get(bare.key()); !known {
 		*room--
 		if *room < 0 {
 			bare.Dimensions, bare.Hosting = receipt.Dimensions{Day: bare.Day, Currency: r.Currency, Provider: OtherName}, ""
 		}
 	}
-	if old, ok := t.archivedTotals.get(bare.key()); ok {
+	if old, ok := t.archivedUsageTotals.get(bare.key()); ok {
 		bare = new(UsageRow).unpack(bare.key(), old)
 	}
 	bare.Add(&r.Totals)
-	t.archivedTotals = t.archivedTotals.put(bare.key(), bare.pack())
+	t.archivedUsageTotals = t.archivedUsageTotals.put(bare.key(), bare.pack())
 }
 
 // SharedCosts returns the tenants' shares of the platform's costs for a month (YYYY-MM). It reports
@@ -186,17 +186,17 @@ func (t *tx) anonymizeUsage(tenant bulkhead.TenantID) {
 		t.addToArchivedTotals(r, r.Day[:len(monthLayout)], &room)
 		return true
 	})
-	t.archivedTotals.scanPrefix(prefix, func(key string, p packedTotals) bool {
-		t.archivedTotals, t.usage = t.archivedTotals.del(key), t.usage.put(key, p)
+	t.archivedUsageTotals.scanPrefix(prefix, func(key string, p packedTotals) bool {
+		t.archivedUsageTotals, t.usage = t.archivedUsageTotals.del(key), t.usage.put(key, p)
 		return true
 	})
 	t.usageArchives = t.usageArchives.delPrefix(prefix)
 	t.receiptArchives = t.receiptArchives.delPrefix(prefix)
 }
 
-// moveUsageToDeletedTenantName moves the usage of a deleted tenant to "(NAME)", which is not a valid tenant name, so
+// detachUsageOfDeletedTenant moves the usage of a deleted tenant to "(NAME)", which is not a valid tenant name, so
 // that a new tenant with the same name does not inherit it.
-func (t *tx) moveUsageToDeletedTenantName(tenant bulkhead.TenantID) {
+func (t *tx) detachUsageOfDeletedTenant(tenant bulkhead.TenantID) {
 	t.usage.scanPrefix(string(tenant)+"\x00", func(key string, p packedTotals) bool {
 		r := new(UsageRow).unpack(key, p)
 		t.usage = t.usage.del(key)

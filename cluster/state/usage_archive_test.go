@@ -48,7 +48,7 @@ func sumRows(rows []UsageRow) (f receipt.Totals) {
 // is complete, and that receipts that arrive in the meantime are neither lost nor counted twice.
 func TestArchivingUsageCountsEveryReceiptOnce(t *testing.T) {
 	t.Parallel()
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	on := func(day string) receipt.Receipt { return w.nextReceipt(func(r *receipt.Receipt) { r.Day = day }) }
 	w.commit(on("2023-10-31"), on("2023-10-02"), on("2023-11-01"))
 	c, in := archiveMonth(fx, "acme", "2023-10")
@@ -93,11 +93,11 @@ func TestArchivingUsageCountsEveryReceiptOnce(t *testing.T) {
 	}
 }
 
-// TestMonthOfUsageIsArchivedInSuccessiveFiles checks that each file of a month takes the rows that are still in
+// TestMonthOfUsageCanBeArchivedIncrementally checks that each file of a month takes the rows that are still in
 // the state, and that the final file may add no rows.
-func TestMonthOfUsageIsArchivedInSuccessiveFiles(t *testing.T) {
+func TestMonthOfUsageCanBeArchivedIncrementally(t *testing.T) {
 	t.Parallel()
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt(func(r *receipt.Receipt) { r.Day = "2023-11-10" }), w.nextReceipt())
 	first, in := archiveDays(fx, "acme", "2023-11-12")
 	fx.mustApply(first)
@@ -138,7 +138,7 @@ func TestMonthOfUsageIsArchivedInSuccessiveFiles(t *testing.T) {
 // do not stay in the state forever.
 func TestNumberOfSummaryRowsForArchivedUsageIsBounded(t *testing.T) {
 	t.Parallel()
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	const invented = 2 * maxArchivedSummaryRows
 	for _, day := range []string{"2023-10-31", "2023-11-01"} {
 		var batch []receipt.Receipt
@@ -160,7 +160,7 @@ func TestNumberOfSummaryRowsForArchivedUsageIsBounded(t *testing.T) {
 // leaves only totals without a project, key, service account or requested model.
 func TestErasureLeavesOnlyMonthlyTotals(t *testing.T) {
 	t.Parallel()
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt(func(r *receipt.Receipt) { r.Day = "2023-10-31" }), w.nextReceipt(), w.nextReceipt())
 	before := sumRows(usageRows(fx.state))
 	c, _ := archiveMonth(fx, "acme", "2023-10")

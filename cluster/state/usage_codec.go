@@ -17,8 +17,8 @@ import (
 // class does not change the encoding of existing rows. Numbers are uvarints, and a string is
 // stored as its length followed by its bytes.
 
-// maxNameBytes is the maximum length of a string in an encoded row. Names in receipts are shorter.
-const maxNameBytes = 1 << 10
+// maxUsageRowStringBytes is the maximum length of a string in an encoded row. Names in receipts are shorter.
+const maxUsageRowStringBytes = 1 << 10
 
 var errMalformedRow = errors.New("malformed usage row")
 
@@ -134,7 +134,7 @@ func consumeCount(b *[]byte, to *int64) bool {
 // reports false if the input is invalid.
 func consumeString(b *[]byte, to *string) bool {
 	n, size := binary.Uvarint(*b)
-	if size <= 0 || n > maxNameBytes || n > uint64(len(*b)-size) {
+	if size <= 0 || n > maxUsageRowStringBytes || n > uint64(len(*b)-size) {
 		return false
 	}
 	*to = string((*b)[size : size+int(n)])

@@ -45,32 +45,32 @@ func (t *tx) commitReceipts(cmd *command.CommitReceipts) (result CommitResult, e
 		return result, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The receipts do not belong to the tenant's current epoch.")
 	}
 	if batch.To <= old.AppliedSeq {
-		return old.ledgerPosition(), nil
+		return old.committedUsagePosition(), nil
 	}
 	if batch.From != old.AppliedSeq+1 {
 		return result, bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder,
 			fmt.Sprintf("The ledger continues at record %d; the batch begins at %d.", old.AppliedSeq+1, batch.From))
 	}
 	rec := *old
-	if err := rec.extendLedger(batch); err != nil {
+	if err := rec.advanceCommittedUsage(batch); err != nil {
 		return result, err
 	}
 	if err := t.addUsage(batch, &rec); err != nil {
 		return result, err
 	}
 	t.tenants = t.tenants.put(string(cmd.Tenant), &rec)
-	return rec.ledgerPosition(), nil
+	return rec.committedUsagePosition(), nil
 }
 
-// ledgerPosition returns how far the tenant's usage has been committed: the last journal record, and the
+// committedUsagePosition returns how far the tenant's usage has been committed: the last journal record, and the
 // size and root of the Merkle tree of its receipts.
-func (t *tenant) ledgerPosition() CommitResult {
+func (t *tenant) committedUsagePosition() CommitResult {
 	return CommitResult{AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: slices.Clone(t.TreeRoot)}
 }
 
-// extendLedger records that the tenant's usage is committed up to the end of the batch, and adds the batch's
+// advanceCommittedUsage records that the tenant's usage is committed up to the end of the batch, and adds the batch's
 // receipts to the tenant's Merkle tree.
-func (t *tenant) extendLedger(batch *receipt.Batch) error {
+func (t *tenant) advanceCommittedUsage(batch *receipt.Batch) error {
 	var f receipt.Frontier
 	if err := f.UnmarshalBinary(t.Frontier); err != nil {
 		return fmt.Errorf("tree of tenant %s: %w", batch.Tenant, err) // the state is corrupt, so the node must stop
@@ -108,7 +108,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		} else if _, ok := t.keys.get(row.Key); ok && row.Profile == "" {
 			uses = t.addKeyStats(uses, s)
 		}
-		t.setTrustedUsageDimensions(row)
+		t.fillUsageDimensionsFromState(row)
 		if err := rec.addCurrency(row.Currency); err != nil {
 			return invalidBatchError(err)
 		}
@@ -116,7 +116,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		if sum == nil && !rec.countNewUsageRow(t.nowMillis) {
 			row.Dimensions = receipt.Dimensions{
 				Model:    OtherName,
-				Day:      max(row.Day, dateOf(t.nowMillis-maxUsageAge)),
+				Day:      max(row.Day, dateOf(t.nowMillis-maxUsageBackdatingMillis)),
 				Currency: row.Currency,
 			}
 			row.Hosting = ""
@@ -160,7 +160,7 @@ const (
 	maxCurrencies      = 16 // maximum number of currencies per tenant
 	// maximum age, in milliseconds, of the date of usage that exceeds the daily limit of new rows; older dates
 	// are moved up to that age, so that invented dates cannot create unlimited rows
-	maxUsageAge = 62 * dayMillis
+	maxUsageBackdatingMillis = 62 * dayMillis
 )
 
 // countNewUsageRow counts a new usage row and reports whether it is within the tenant's daily limit.

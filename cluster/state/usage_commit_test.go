@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// newLedgerFixture returns a fixture with the tenant acme, its key k1 and its provider main, and a worker of acme.
-func newLedgerFixture(t testing.TB) (*fixture, *fakeWorker) {
+// newBillingFixture returns a fixture with the tenant acme, its key k1 and its provider main, and a worker of acme.
+func newBillingFixture(t testing.TB) (*fixture, *fakeWorker) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))
 	fx.mustApply(createKey("acme", "k1"))
@@ -26,8 +26,8 @@ func usageRows(st *State) (out []UsageRow) {
 	return out
 }
 
-func TestCommitCountsEveryReceiptOnce(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+func TestEveryCommittedUsageRecordIsCountedOnce(t *testing.T) {
+	fx, w := newBillingFixture(t)
 	outcomes := []bulkhead.Outcome{
 		bulkhead.Served, bulkhead.Failed, bulkhead.TimedOut, bulkhead.Canceled,
 		bulkhead.RefusedLimit, bulkhead.RefusedPolicy, bulkhead.RefusedAuth,
@@ -91,7 +91,7 @@ func unknownCost(bound bulkhead.Money) func(*receipt.Receipt) {
 }
 
 func TestResentUsageBatchSucceedsWithoutBeingCountedTwice(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	cmd := w.signBatch([]receipt.Receipt{w.nextReceipt(), w.nextReceipt()})
 	first := fx.mustApply(cmd)
 	before := fx.contentChecksum()
@@ -105,8 +105,8 @@ func TestResentUsageBatchSucceedsWithoutBeingCountedTwice(t *testing.T) {
 	}
 }
 
-func TestEmptyUsageBatchAdvancesCommittedJournalPosition(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+func TestBatchWithoutUsageStillAdvancesLastProcessedSequenceNumber(t *testing.T) {
+	fx, w := newBillingFixture(t)
 	w.seq += 5 // journal records that are not receipts
 	if res := w.commit(); res.AppliedSeq != 5 || res.TreeSize != 0 || res.TreeRoot != nil {
 		t.Errorf("result %+v", res)
@@ -119,7 +119,7 @@ func TestEmptyUsageBatchAdvancesCommittedJournalPosition(t *testing.T) {
 
 func TestInvalidReceiptBatchIsRejected(t *testing.T) {
 	type spoil = func(*receipt.Batch)
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	fx.mustApply(createTenant("globex"))
 	fx.mustApply(createKey("globex", "g1"))
 	w.commit(w.nextReceipt())
@@ -172,7 +172,7 @@ func TestInvalidReceiptBatchIsRejected(t *testing.T) {
 // restored. Its usage counts for the tenant, but without a key, project or service account, which the state
 // cannot verify.
 func TestUsageOfUnknownKeyIsAttributedToTenant(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt(), w.nextReceipt(func(r *receipt.Receipt) {
 		r.Key, r.Project = "k9", "made"
 		r.Env, r.Account = "up", "names"
@@ -184,7 +184,7 @@ func TestUsageOfUnknownKeyIsAttributedToTenant(t *testing.T) {
 }
 
 func TestUsageSignedByReplacedWorkerIsRejected(t *testing.T) {
-	fx, old := newLedgerFixture(t)
+	fx, old := newBillingFixture(t)
 	late := old.signBatch([]receipt.Receipt{old.nextReceipt()})
 	now := newFakeWorker(fx, "acme", "k1")
 	if now.epoch != old.epoch+1 {
@@ -198,8 +198,8 @@ func TestUsageSignedByReplacedWorkerIsRejected(t *testing.T) {
 	}
 }
 
-func TestCommitKeepsCurrenciesSeparate(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+func TestUsageInDifferentCurrenciesIsTotaledSeparately(t *testing.T) {
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt(), w.nextReceipt(func(r *receipt.Receipt) { r.Currency = "EUR" }))
 	got := usageRows(fx.state)
 	if len(got) != 2 || got[0].Currency != "EUR" || got[1].Currency != "USD" || got[0].Cost.Cmp(bulkhead.TotalOf(1_000_000)) != 0 {
@@ -207,8 +207,8 @@ func TestCommitKeepsCurrenciesSeparate(t *testing.T) {
 	}
 }
 
-func TestLastReceiptsOfDeletedTenantAreCommitted(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+func TestUsageReportedAfterTenantDeletionIsStillBilled(t *testing.T) {
+	fx, w := newBillingFixture(t)
 	cmd := w.signBatch([]receipt.Receipt{w.nextReceipt()})
 	fx.mustApply(&command.RevokeKey{ID: "k1"})
 	fx.mustApply(&command.Apply{Delete: refsOf(append(createTenant("acme").Upsert, providerObject("acme", "main"))...)})
@@ -220,7 +220,7 @@ func TestLastReceiptsOfDeletedTenantAreCommitted(t *testing.T) {
 
 func TestBatchingDoesNotChangeTheBill(t *testing.T) {
 	bill := func(seed uint64) string {
-		fx, w := newLedgerFixture(t)
+		fx, w := newBillingFixture(t)
 		random := rand.New(rand.NewPCG(seed, 1))
 		var pending []receipt.Receipt
 		for i := range 60 {

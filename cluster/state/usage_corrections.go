@@ -64,7 +64,7 @@ func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
 		}
 	}
 	row := c.Row()
-	t.setTrustedUsageDimensions(&row)
+	t.fillUsageDimensionsFromState(&row)
 	c.CostCenter, c.Hosting = row.CostCenter, row.Hosting
 	t.usageCorrections = t.usageCorrections.put(key, c)
 	return nil

@@ -9,12 +9,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// TestCorrectionsAreValidatedAndAnonymizedOnErasure covers manual corrections of a tenant's charges. Besides
+// TestBillingCorrectionsAreValidatedAndAreAnonymizedWhenTenantIsErased covers manual corrections of a tenant's charges. Besides
 // their validation and anonymization, it checks that a correction gets the tenant's cost center and survives a
 // snapshot.
-func TestCorrectionsAreValidatedAndAnonymizedOnErasure(t *testing.T) {
+func TestBillingCorrectionsAreValidatedAndAreAnonymizedWhenTenantIsErased(t *testing.T) {
 	t.Parallel()
-	fx, _ := newLedgerFixture(t)
+	fx, _ := newBillingFixture(t)
 	c := command.CorrectUsage{
 		Tenant: "acme", Day: "2023-11-14", Provider: "main", Model: "tiny", Kind: "refund", Amount: bulkhead.TotalOf(-7), Currency: "USD",
 		Evidence: strings.Repeat("0f", 32), Reason: "Zoë asked", By: "zoe@bank.example",

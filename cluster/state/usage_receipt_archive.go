@@ -15,11 +15,11 @@ func (v *View) ReceiptArchives(tenant bulkhead.TenantID) []command.ArchiveReceip
 }
 
 // An archive file with fewer than smallArchiveThresholdReceipts receipts counts as
-// usageRowsChargedPerSmallArchive usage rows against its tenant's daily limit. Otherwise a compromised
+// rowQuotaCostOfSmallArchive usage rows against its tenant's daily limit. Otherwise a compromised
 // worker could fill the state with one file per receipt.
 const (
-	smallArchiveThresholdReceipts   = 1 << 10
-	usageRowsChargedPerSmallArchive = 8
+	smallArchiveThresholdReceipts = 1 << 10
+	rowQuotaCostOfSmallArchive    = 8
 )
 
 // CheckArchive returns an error if a file with count receipts is small and the tenant has reached
@@ -57,7 +57,7 @@ func (t *tx) archiveReceipts(cmd *command.ArchiveReceipts) error {
 		old, _ := t.tenants.get(string(cmd.Tenant))
 		rec := *old
 		rec.countNewUsageRow(t.nowMillis)
-		rec.Rows += usageRowsChargedPerSmallArchive - 1
+		rec.Rows += rowQuotaCostOfSmallArchive - 1
 		t.tenants = t.tenants.put(string(cmd.Tenant), &rec)
 	}
 	t.receiptArchives = t.receiptArchives.put(key, cmd)

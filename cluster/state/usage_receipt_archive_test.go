@@ -16,12 +16,12 @@ func archiveReceipts(tenant bulkhead.TenantID, first, count, seq uint64) *comman
 	}
 }
 
-// TestReceiptArchivesMustBeContiguousAndCommitted checks that archive files must cover a tenant's usage
+// TestUsageRecordArchivesMustHaveNoGapsAndOnlyBilledRecords checks that archive files must cover a tenant's usage
 // receipts without gaps and may contain only committed ones. It also checks that erasing a tenant deletes its
 // archives.
-func TestReceiptArchivesMustBeContiguousAndCommitted(t *testing.T) {
+func TestUsageRecordArchivesMustHaveNoGapsAndOnlyBilledRecords(t *testing.T) {
 	t.Parallel()
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	for range 7 {
 		w.commit(w.nextReceipt())
 	}
@@ -51,7 +51,7 @@ func TestReceiptArchivesMustBeContiguousAndCommitted(t *testing.T) {
 // with archive files of one receipt each, and that its tenant is reported as having reached the daily limit.
 func TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited(t *testing.T) {
 	t.Parallel()
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt())
 	rec, _ := fx.state.View().tenants.get("acme")
 	rec.TreeSize, rec.AppliedSeq = 1<<20, 1<<20 // as if the worker had committed many receipts
@@ -63,7 +63,7 @@ func TestNumberOfSmallReceiptArchiveFilesPerDayIsLimited(t *testing.T) {
 		}
 		made++
 	}
-	if limit := uint64(maxUsageRowsPerDay / usageRowsChargedPerSmallArchive); made < limit-1 || made > limit {
+	if limit := uint64(maxUsageRowsPerDay / rowQuotaCostOfSmallArchive); made < limit-1 || made > limit {
 		t.Errorf("%d small files, want %d", made, limit)
 	}
 	if got := fx.state.View().TenantsAtCardinalityLimit(); len(got) != 1 || got[0] != "acme" {

@@ -80,9 +80,9 @@ func (r *UsageRow) unpack(key string, p packedTotals) *UsageRow {
 // dateOf returns the UTC date, as YYYY-MM-DD, of a Unix time in milliseconds.
 func dateOf(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) }
 
-// setTrustedUsageDimensions sets the dimensions of a row that the worker is not trusted with: the cost center,
+// fillUsageDimensionsFromState sets the dimensions of a row that the worker is not trusted with: the cost center,
 // tier and hosting. It also caps the day and replaces the name of an unknown provider.
-func (t *tx) setTrustedUsageDimensions(r *UsageRow) {
+func (t *tx) fillUsageDimensionsFromState(r *UsageRow) {
 	r.Day = min(r.Day, dateOf(t.nowMillis+dayMillis)) // some time zones are ahead of UTC
 	tenant := bulkhead.TenantID(r.Tenant)
 	if o, ok := t.objects.get(refKey(tenantRef(tenant))); ok {

@@ -26,10 +26,10 @@ func checkRequests(t *testing.T, st *State, groupBy func(UsageRow) string, want 
 	}
 }
 
-// TestCommittedUsageKeepsItsCostCenter checks that the cost center is resolved when usage is committed,
+// TestChangingCostCenterDoesNotAffectEarlierUsage checks that the cost center is resolved when usage is committed,
 // so that changing it later does not affect earlier usage.
-func TestCommittedUsageKeepsItsCostCenter(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+func TestChangingCostCenterDoesNotAffectEarlierUsage(t *testing.T) {
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt())
 	moved := tenantObject("acme")
 	moved.Spec.(*manifest.Tenant).CostCenter = "CC-2"
@@ -49,7 +49,7 @@ func TestCommittedUsageKeepsItsCostCenter(t *testing.T) {
 // TestErasedUsageIsAnonymized checks that an erasure keeps all request counts, but attributes them only
 // to a cost center, provider and upstream model.
 func TestErasedUsageIsAnonymized(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(
 		w.nextReceipt(),
 		w.nextReceipt(func(r *receipt.Receipt) { r.Model = "other" }),
@@ -96,17 +96,17 @@ func TestUsageIsClassifiedAsSelfHostedOrExternal(t *testing.T) {
 	checkRequests(t, fx.state, hosting, want)
 }
 
-// TestCompromisedWorkerCannotCreateUnboundedRows simulates an attack on the memory of all nodes by a worker
+// TestCompromisedWorkerCannotCreateUnlimitedUsageRows simulates an attack on the memory of all nodes by a worker
 // that signs receipts with invented names and days. Every request must still be counted.
-func TestCompromisedWorkerCannotCreateUnboundedRows(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+func TestCompromisedWorkerCannotCreateUnlimitedUsageRows(t *testing.T) {
+	fx, w := newBillingFixture(t)
 	fx.mustApply(createTenant("globex"))
 	fx.mustApply(createKey("globex", "g1"))
 	other := newFakeWorker(fx, "globex", "g1")
 	other.commit(other.nextReceipt())
 	// Under -short, start near the daily limit instead of creating all the rows that lead up to it.
 	const each = 1000
-	batches, counted := testSize(2, 18), testSize(maxUsageRowsPerDay-each/2, 0)
+	batches, counted := sizeForTestMode(2, 18), sizeForTestMode(maxUsageRowsPerDay-each/2, 0)
 	rec, _ := fx.state.View().tenants.get("acme")
 	rec.RowsDay, rec.Rows = fx.timeAfter(0)/dayMillis, counted
 	for b := range batches {
@@ -125,7 +125,7 @@ func TestCompromisedWorkerCannotCreateUnboundedRows(t *testing.T) {
 		fx.state.View().UsageOf("acme", func(UsageRow) bool { rows++; return true })
 		return rows
 	}
-	others := maxCurrencies * int(maxUsageAge/dayMillis+2)
+	others := maxCurrencies * int(maxUsageBackdatingMillis/dayMillis+2)
 	if n, want := count(), maxUsageRowsPerDay-counted; n < want || n > want+others {
 		t.Errorf("%d rows, want %d plus at most %d merged rows", n, want, others)
 	}
@@ -161,7 +161,7 @@ func TestCompromisedWorkerCannotCreateUnboundedRows(t *testing.T) {
 // TestUsageRowTakesAtMost300Bytes measures the memory that one row of usage totals takes in the state. For
 // information, it also logs the memory that an idle tenant takes.
 func TestUsageRowTakesAtMost300Bytes(t *testing.T) {
-	n, tenants := testSize(5000, 20_000), testSize(50, 1000)
+	n, tenants := sizeForTestMode(5000, 20_000), sizeForTestMode(50, 1000)
 	heap := func() int {
 		runtime.GC()
 		runtime.GC()

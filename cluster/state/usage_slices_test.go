@@ -18,8 +18,8 @@ func asGPUSliceReceipt(r *receipt.Receipt) {
 }
 
 func TestGPUTimeIsRecordedSeparatelyFromRequestUsage(t *testing.T) {
-	fx, w := newLedgerFixture(t)
-	w.commit(w.nextReceipt(), w.nextReceipt(asGPUSliceReceipt), w.nextReceipt(asGPUSliceReceipt), w.nextReceipt(asGPUSliceReceipt, withoutAttribution),
+	fx, w := newBillingFixture(t)
+	w.commit(w.nextReceipt(), w.nextReceipt(asGPUSliceReceipt), w.nextReceipt(asGPUSliceReceipt), w.nextReceipt(asGPUSliceReceipt, clearKeyAndProjectFields),
 		w.nextReceipt(asGPUSliceReceipt, func(r *receipt.Receipt) { r.Profile = "cpu" }))
 	before, requests := fx.state.View().LastUsed("k1")
 	got := map[string]int64{}
@@ -46,7 +46,7 @@ func TestGPUTimeIsRecordedSeparatelyFromRequestUsage(t *testing.T) {
 }
 
 func TestUsageRowEncodingRoundTrips(t *testing.T) {
-	fx, w := newLedgerFixture(t)
+	fx, w := newBillingFixture(t)
 	w.commit(w.nextReceipt())
 	row := usageRows(fx.state)[0]
 	row.Profile, row.HeldMS = "cpu", 300

@@ -70,7 +70,7 @@ func (v *View) Tenant(id bulkhead.TenantID) (Tenant, bool) {
 		return Tenant{}, false
 	}
 	return Tenant{
-		ID: id, Spec: *o.Object.Spec.(*manifest.Tenant), CreatedAt: o.Meta.CreatedAt, Rev: max(t.Rev, v.platformRev),
+		ID: id, Spec: *o.Object.Spec.(*manifest.Tenant), CreatedAt: o.Meta.CreatedAt, Rev: max(t.Rev, v.platformConfigRevision),
 		Suspended: t.Suspended, Erasing: t.Erasing,
 		Epoch: t.Epoch, Node: t.Node, Assigned: t.Assigned, PublicKey: t.PublicKey,
 		DataKey: t.DataKey, ShareID: t.ShareID, Slot: t.Slot, LogGeneration: t.Log,

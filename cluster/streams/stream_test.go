@@ -193,7 +193,7 @@ func TestReadAndWriteHonorDeadline(t *testing.T) {
 	}
 }
 
-func TestUnknownServiceFailsOnRead(t *testing.T) {
+func TestStreamToUnknownServiceFailsOnFirstRead(t *testing.T) {
 	a, _, _ := startPair(t)
 	for _, name := range []string{"nonesuch", "No Such"} {
 		c := open(t, a, "b", name)

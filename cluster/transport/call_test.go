@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-func TestCallPreservesHandlerErrors(t *testing.T) {
+func TestRemoteCallReturnsHandlersErrorToCaller(t *testing.T) {
 	t.Parallel()
 	tc := newTestCluster(t, nil)
 	a, b := tc.startNode("a"), tc.startNode("b")

@@ -200,12 +200,12 @@ func (t *Transport) newClient() *http.Transport {
 }
 
 // dialLimiter limits the concurrent handshakes with each node, because a node closes connections
-// if too many from one address are pending; see pendingConns.
+// if too many from one address are pending; see unauthenticatedConns.
 type dialLimiter struct{ byNode sync.Map }
 
 // acquire waits until a handshake with node may begin. The caller must call release afterwards.
 func (d *dialLimiter) acquire(node string) (release func()) {
-	slots, _ := d.byNode.LoadOrStore(node, make(chan struct{}, maxPendingPerHost/2))
+	slots, _ := d.byNode.LoadOrStore(node, make(chan struct{}, maxUnauthenticatedConnsPerHost/2))
 	slots.(chan struct{}) <- struct{}{}
 	return func() { <-slots.(chan struct{}) }
 }

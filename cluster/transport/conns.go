@@ -215,14 +215,14 @@ func (t *Transport) admit(c *conn, clearPending func()) error {
 	if err := t.register(c); err != nil {
 		return err
 	}
-	if err := c.sendAdmission(); err != nil {
+	if err := c.sendAcceptedByte(); err != nil {
 		return err
 	}
 	clearPending()
 	return t.deliver(c)
 }
 
-func (c *conn) sendAdmission() error {
+func (c *conn) sendAcceptedByte() error {
 	if _, err := c.Write([]byte{connAcceptedByte}); err != nil {
 		return fmt.Errorf("admit a connection: %w", err)
 	}
@@ -238,7 +238,7 @@ func (t *Transport) dial(ctx context.Context, node, proto string) (*conn, error)
 	}
 	c := &conn{Conn: tc, raw: tc.NetConn(), t: t, peer: node, proto: proto}
 	if err = t.register(c); err == nil {
-		err = c.awaitAdmission(ctx)
+		err = c.awaitAcceptedByte(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -246,7 +246,7 @@ func (t *Transport) dial(ctx context.Context, node, proto string) (*conn, error)
 	return c, nil
 }
 
-func (c *conn) awaitAdmission(ctx context.Context) error {
+func (c *conn) awaitAcceptedByte(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
 	var b [1]byte

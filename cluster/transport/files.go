@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	fetchIdleTimeout        = 30 * time.Second // longest wait for more bytes of a file
-	minBytesToRetrySameNode = 1 << 20          // bytes that a failed download must have received to be resumed from the same node
+	fetchIdleTimeout                = 30 * time.Second // longest wait for more bytes of a file
+	minProgressBytesToRetrySameNode = 1 << 20          // bytes that a failed download must have received to be resumed from the same node
 )
 
 // ErrChecksumMismatch means that a downloaded file does not have the requested SHA-256.
@@ -69,7 +69,7 @@ func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64
 				return fmt.Errorf("fetch %s: %w, the last part came from node %s", digest, ErrChecksumMismatch, node)
 			}
 			failures = append(failures, fmt.Errorf("from node %s: %w", node, err))
-			retry = d.receivedBytes-before >= minBytesToRetrySameNode
+			retry = d.receivedBytes-before >= minProgressBytesToRetrySameNode
 		}
 	}
 	return errors.Join(append(failures, ctx.Err())...)

@@ -151,7 +151,7 @@ func TestFetchRejectsMissingCorruptAndOversizedFiles(t *testing.T) {
 	}
 }
 
-func TestFetchSwitchesAwayFromStalledNode(t *testing.T) {
+func TestDownloadContinuesFromAnotherNodeWhenOneStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, memnet.New())
 		a, b := tc.startNode("a"), tc.startNode("b")

@@ -74,7 +74,7 @@ func (t *Transport) serveJoin(tc *tls.Conn, clearPending func()) {
 		defer func() { <-t.joinSlots }()
 		clearPending()
 		_ = tc.SetDeadline(time.Now().Add(joinTimeout + handshakeTimeout))
-		reply = t.decideJoin(req)
+		reply = t.buildJoinReply(req)
 	default:
 		busy := bulkhead.NewError(bulkhead.CodeNodeBusy, "Other nodes are joining; try again.")
 		reply.Error = ToWire(busy)
@@ -101,7 +101,7 @@ func exportKeyingMaterial(s tls.ConnectionState) ([]byte, error) {
 	return out, nil
 }
 
-func (t *Transport) decideJoin(req JoinRequest) (reply joinReply) {
+func (t *Transport) buildJoinReply(req JoinRequest) (reply joinReply) {
 	ctx, cancel := context.WithTimeout(t.ctx, joinTimeout)
 	defer cancel()
 	response, err := t.handleJoin(ctx, req)

@@ -35,17 +35,17 @@ func (d *fakeJoinServer) token(t *testing.T, ttl time.Duration) ca.Token {
 	return tok
 }
 
-var errToken = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: "bad_token", Message: "The join token is invalid."}
+var errInvalidJoinToken = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: "bad_token", Message: "The join token is invalid."}
 
 func (d *fakeJoinServer) join(_ context.Context, r JoinRequest) (a JoinResponse, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.proofs = append(d.proofs, r.Proof)
 	if !ca.VerifyProof(d.tokens[r.Token], r.Exporter, r.Proof) {
-		return a, errToken.WithCause(errors.New("proof of " + r.Remote))
+		return a, errInvalidJoinToken.WithCause(errors.New("proof of " + r.Remote))
 	}
 	if time.Now().After(d.expires[r.Token]) {
-		return a, errToken.WithCause(errors.New("expired"))
+		return a, errInvalidJoinToken.WithCause(errors.New("expired"))
 	}
 	delete(d.tokens, r.Token)
 	a.Roots, a.Payload = d.ca.CertPEM(), r.Payload
@@ -139,7 +139,7 @@ func TestJoinProofCannotBeReplayed(t *testing.T) {
 			}
 		}
 		seen = append(seen, r.Proof)
-		return JoinResponse{}, errToken
+		return JoinResponse{}, errInvalidJoinToken
 	})
 	for range 3 {
 		_, _ = Join(t.Context(), joinConfig(t, tc, tok))
@@ -191,7 +191,7 @@ func TestConcurrentJoinsAreLimited(t *testing.T) {
 	a.HandleJoin(func(context.Context, JoinRequest) (JoinResponse, error) {
 		begun <- struct{}{}
 		<-release
-		return JoinResponse{}, errToken
+		return JoinResponse{}, errInvalidJoinToken
 	})
 	tok := must[ca.Token](t)(ca.NewToken(tc.ca.SPKI()))
 	var wg sync.WaitGroup
@@ -220,7 +220,7 @@ func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
 	a := tc.startNode("a")
 	d := newFakeJoinServer(tc, a)
 	var idle []net.Conn
-	for i := range 3 * maxPendingPerHost {
+	for i := range 3 * maxUnauthenticatedConnsPerHost {
 		c := must[net.Conn](t)(net.Dial("tcp", tc.addrs["a"]))
 		if i%3 == 1 {
 			_, _ = c.Write([]byte{22, 3, 1, 2, 0}) // the beginning of a handshake
@@ -252,15 +252,15 @@ func TestIdleHandshakesDoNotBlockOtherClients(t *testing.T) {
 }
 
 func TestTooManyUnauthenticatedConnectionsFromHostCloseTheOldest(t *testing.T) {
-	var p pendingConns
-	conns := make([]net.Conn, maxPendingPerHost+1)
+	var p unauthenticatedConns
+	conns := make([]net.Conn, maxUnauthenticatedConnsPerHost+1)
 	for i := range conns {
 		c, far := net.Pipe()
 		defer far.Close()
 		conns[i] = c
 		p.add(c)
 	}
-	if n := p.conns.Len(); n != maxPendingPerHost {
+	if n := p.conns.Len(); n != maxUnauthenticatedConnsPerHost {
 		t.Errorf("%d are pending", n)
 	}
 	if _, err := conns[0].Write(nil); err == nil {

@@ -7,44 +7,44 @@ import (
 )
 
 const (
-	maxPendingConns   = 256 // maximum connections that are accepted but not yet admitted
-	maxPendingPerHost = 32  // maximum pending connections from one IP address
+	maxUnauthenticatedConns        = 256 // maximum connections that are accepted but not yet admitted
+	maxUnauthenticatedConnsPerHost = 32  // maximum pending connections from one IP address
 )
 
-// pendingConns holds the connections whose peers are not authenticated yet. If there are too many,
+// unauthenticatedConns holds the connections whose peers are not authenticated yet. If there are too many,
 // it closes the oldest. A member authenticates within milliseconds, so the oldest connection
 // rarely belongs to a member.
-type pendingConns struct {
+type unauthenticatedConns struct {
 	mu          sync.Mutex
-	conns       list.List      // of *pendingConn, oldest first
+	conns       list.List      // of *unauthenticatedConn, oldest first
 	countByHost map[string]int // number of connections by remote host
 }
 
-type pendingConn struct {
+type unauthenticatedConn struct {
 	net.Conn
 	remoteHost string
 }
 
-func (p *pendingConns) add(c net.Conn) *list.Element {
-	pc := &pendingConn{c, remoteHost(c)}
+func (p *unauthenticatedConns) add(c net.Conn) *list.Element {
+	pc := &unauthenticatedConn{c, remoteHost(c)}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.countByHost == nil {
 		p.countByHost = map[string]int{}
 	}
-	if p.countByHost[pc.remoteHost] >= maxPendingPerHost {
-		p.evict(func(old *pendingConn) bool { return old.remoteHost == pc.remoteHost })
-	} else if p.conns.Len() >= maxPendingConns {
-		p.evict(func(*pendingConn) bool { return true })
+	if p.countByHost[pc.remoteHost] >= maxUnauthenticatedConnsPerHost {
+		p.evict(func(old *unauthenticatedConn) bool { return old.remoteHost == pc.remoteHost })
+	} else if p.conns.Len() >= maxUnauthenticatedConns {
+		p.evict(func(*unauthenticatedConn) bool { return true })
 	}
 	p.countByHost[pc.remoteHost]++
 	return p.conns.PushBack(pc)
 }
 
 // evict closes and removes the oldest connection that matches.
-func (p *pendingConns) evict(match func(*pendingConn) bool) {
+func (p *unauthenticatedConns) evict(match func(*unauthenticatedConn) bool) {
 	for e := p.conns.Front(); e != nil; e = e.Next() {
-		if pc := e.Value.(*pendingConn); match(pc) {
+		if pc := e.Value.(*unauthenticatedConn); match(pc) {
 			_ = pc.Close()
 			p.removeLocked(e)
 			return
@@ -53,8 +53,8 @@ func (p *pendingConns) evict(match func(*pendingConn) bool) {
 }
 
 // removeLocked removes an entry if it is still in the list. p.mu must be held.
-func (p *pendingConns) removeLocked(e *list.Element) {
-	pc := e.Value.(*pendingConn)
+func (p *unauthenticatedConns) removeLocked(e *list.Element) {
+	pc := e.Value.(*unauthenticatedConn)
 	before := p.conns.Len()
 	p.conns.Remove(e)
 	if p.conns.Len() == before {
@@ -66,17 +66,17 @@ func (p *pendingConns) removeLocked(e *list.Element) {
 	}
 }
 
-func (p *pendingConns) remove(e *list.Element) {
+func (p *unauthenticatedConns) remove(e *list.Element) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removeLocked(e)
 }
 
-func (p *pendingConns) closeAll() {
+func (p *unauthenticatedConns) closeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for e := p.conns.Front(); e != nil; e = e.Next() {
-		_ = e.Value.(*pendingConn).Close()
+		_ = e.Value.(*unauthenticatedConn).Close()
 	}
 }
 

@@ -76,7 +76,7 @@ func TestRaftConnectionsOfAPeerAreBounded(t *testing.T) {
 }
 
 // A node whose Raft is not running closes incoming Raft connections.
-func TestUnacceptedRaftConnectionIsClosed(t *testing.T) {
+func TestIncomingRaftConnectionIsClosedIfRaftIsNotRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, memnet.New())
 		tc.startNode("a")

@@ -19,11 +19,11 @@ import (
 // Transport manages all connections between this node and the other nodes. It is safe for
 // concurrent use.
 type Transport struct {
-	cfg          Config
-	callHandlers http.ServeMux   // handlers of calls from other nodes
-	client       *http.Transport // sends calls to other nodes
-	pending      pendingConns
-	joinSlots    chan struct{} // one slot for each join that is being served
+	cfg                  Config
+	callHandlers         http.ServeMux   // handlers of calls from other nodes
+	client               *http.Transport // sends calls to other nodes
+	unauthenticatedConns unauthenticatedConns
+	joinSlots            chan struct{} // one slot for each join that is being served
 
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
@@ -99,10 +99,10 @@ func (t *Transport) acceptLoop() error {
 
 // serveConn completes the handshake of an accepted connection and passes the connection on.
 func (t *Transport) serveConn(raw net.Conn) {
-	entry := t.pending.add(raw)
+	entry := t.unauthenticatedConns.add(raw)
 	// After this call, the connection no longer counts as unauthenticated and is not closed to make room for
 	// others.
-	clearPending := func() { t.pending.remove(entry) }
+	clearPending := func() { t.unauthenticatedConns.remove(entry) }
 	defer clearPending()
 	if t.ctx.Err() != nil {
 		_ = raw.Close()
@@ -151,7 +151,7 @@ func (t *Transport) close() {
 	if t.cfg.Listener != nil {
 		_ = t.cfg.Listener.Close()
 	}
-	t.pending.closeAll()
+	t.unauthenticatedConns.closeAll()
 	t.disconnect(func(string) bool { return true })
 	t.client.CloseIdleConnections()
 }

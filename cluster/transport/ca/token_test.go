@@ -67,7 +67,7 @@ func TestMalformedTokensAreRejected(t *testing.T) {
 	}
 }
 
-func TestProofIsBoundToTokenAndConnection(t *testing.T) {
+func TestJoinTokenProofIsValidOnlyForItsTokenAndTLSConnection(t *testing.T) {
 	tok, other := newToken(t), newToken(t)
 	exporter, elsewhere := make([]byte, ExporterBytes), make([]byte, ExporterBytes)
 	_, _ = rand.Read(exporter)
