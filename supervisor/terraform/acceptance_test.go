@@ -182,7 +182,8 @@ func TestAccDestroyOfTenantWithDataFails(t *testing.T) {
 		Steps: []resource.TestStep{
 			{Config: config},
 			{Config: config, Destroy: true, ExpectError: regexp.MustCompile(`bulkhead tenant delete fraud --reason`)},
-			{PreConfig: func() { f.Cluster.SetProposeHook(nil) }, Config: config}, // Allow the final destroy.
+			// Stop rejecting deletions, so that the test framework can clean up.
+			{PreConfig: func() { f.Cluster.SetProposeHook(nil) }, Config: config},
 		},
 	})
 }

@@ -189,7 +189,7 @@ func (c *fakeTofuCore) validate(name string, config tftypes.Value) error {
 	return diagnosticsError(err, got.Diagnostics)
 }
 
-// proposedState builds the proposed new state as the core does: the configuration, with computed attributes
+// proposedState builds the proposed new state as OpenTofu does: the configuration, with computed attributes
 // taken from the prior state or unknown.
 func (c *fakeTofuCore) proposedState(name string, config, before tftypes.Value) tftypes.Value {
 	if config.IsNull() {
@@ -245,7 +245,7 @@ func (c *fakeTofuCore) apply(name string, config, before tftypes.Value) (tftypes
 	return after, nil
 }
 
-// checkMatchesPlan fails if the new state contradicts the plan, which the core treats as a provider bug.
+// checkMatchesPlan fails if the new state contradicts the plan, which OpenTofu treats as a provider bug.
 func (c *fakeTofuCore) checkMatchesPlan(name string, planned, after tftypes.Value) {
 	c.t.Helper()
 	diffs, err := planned.Diff(after)

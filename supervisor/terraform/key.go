@@ -136,7 +136,8 @@ func (r *keyResource) list(ctx context.Context, tenant string) (map[bulkhead.Key
 }
 
 // Read implements resource.Resource. It removes a revoked or expired key from the state, so that the next
-// plan creates a new key. A key's scopes are immutable, so they keep the spelling that they have in the state.
+// plan creates a new key. A key's restrictions, such as its allowed models, are immutable, so they keep the spelling
+// that they have in the state.
 func (r *keyResource) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
 	var m keyModel
 	resp.Diagnostics.Append(req.State.Get(ctx, &m)...)
@@ -232,7 +233,7 @@ func (r *keyResource) Delete(ctx context.Context, req resource.DeleteRequest, re
 		return
 	}
 	for k, ok := keys[bulkhead.KeyID(m.ID.ValueString())]; ok; k, ok = keys[k.Predecessor] {
-		delete(keys, k.ID) // Guard against a cycle of predecessors.
+		delete(keys, k.ID) // Visit each key once, in case the chain of replaced keys has a cycle.
 		if !k.RevokedAt.IsZero() {
 			continue
 		}

@@ -84,7 +84,7 @@ func TestKeyIsCreatedReplacedAndRevoked(t *testing.T) {
 		t.Error("the same expiry in another time zone replaced the key")
 	}
 
-	// Changing the scope replaces the key and revokes the old one.
+	// Changing what the key may access replaces the key and revokes the old one.
 	state = c.update("bulkhead_key", strings.Replace(config, `"b", "a"`, `"a"`, 1), read)
 	if again := storedKey(t, f, state); again.ID == k.ID || len(again.Models) != 1 {
 		t.Errorf("made: %+v", again)
@@ -104,7 +104,7 @@ func TestKeyIsCreatedReplacedAndRevoked(t *testing.T) {
 func TestAPIKeyIsRotatedWhenRotateWhenAttributeChanges(t *testing.T) {
 	f, c := newFixtureWithAccount(t)
 	first := c.create("bulkhead_key", keyConfig(`, "rotate_when": {"quarter": "1"}`))
-	// Changing the overlap does not rotate the key.
+	// Changing the overlap (how long the old key stays valid after a rotation) does not rotate the key.
 	same := c.update("bulkhead_key", keyConfig(`, "rotate_when": {"quarter": "1"}, "overlap": "1h"`), first)
 	if stringAttr(t, same, "id") != stringAttr(t, first, "id") || !matchesStoredHash(t, f, same) {
 		t.Errorf("the key was rotated, or lost: %s", same)
@@ -187,7 +187,7 @@ func TestRevokedAndExpiredKeysAreRemovedFromState(t *testing.T) {
 	c.expectEmptyPlan("bulkhead_key", strings.Replace(keyConfig(""), "prod", "test", 1), c.read("bulkhead_key", ends))
 	past := c.create("bulkhead_key", keyConfig(`, "expires_at": "2100-01-01T00:00:00Z"`))
 	k := storedKey(t, f, past)
-	end = time.UnixMilli(k.CreatedAt + 50) // The cluster's clock is a few commands ahead.
+	end = time.UnixMilli(k.CreatedAt + 50) // The fake cluster's clock gains 1 ms per command, so add a margin.
 	propose(t, f, &command.RotateKey{Old: k.ID, OldExpiresAt: end.UnixMilli(), Key: successorOf(k)})
 	time.Sleep(time.Until(end))
 	if k = storedKey(t, f, past); k.RevokedAt != 0 {

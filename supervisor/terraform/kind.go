@@ -130,7 +130,7 @@ func (k resourceKind) toState(o manifest.Object, want tftypes.Object, prior tfty
 			if err != nil {
 				return prior, err
 			}
-			spec[credentialVersionAttr] = v // The server does not store it.
+			spec[credentialVersionAttr] = v // Keep the prior value, because the server does not store this attribute.
 		}
 	}
 	v, err := objectFromJSON(want, prior, spec)

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 )
 
-// Attributes that are not fields of a spec.
+// Names of the Terraform attributes that do not correspond to a field in the spec of a Bulkhead manifest.
 const (
 	idAttribute            = "id"
 	nameAttribute          = "name"

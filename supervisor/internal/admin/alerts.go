@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
 )
 
-// Alerter builds usage digests and sends notifications; see package alerting.
+// Alerter builds daily usage reports and sends notifications; see package alerting.
 type Alerter interface {
 	// Digest returns the daily usage report of a tenant.
 	Digest(ctx context.Context, tenant bulkhead.TenantID, now time.Time) (string, error)

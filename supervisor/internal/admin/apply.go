@@ -28,8 +28,10 @@ type applyInput struct {
 
 // applyPlan is the result of comparing the objects of an apply request with the state.
 type applyPlan struct {
-	view           *state.View       // the state that the objects were compared with
-	desiredObjects []manifest.Object // the request's objects, with unchanged credentials as they are stored
+	view *state.View // the cluster state that the submitted objects were compared with
+	// desiredObjects holds the objects of the request. A credential that has not changed is replaced by its stored
+	// ciphertext.
+	desiredObjects []manifest.Object
 	diff           manifest.Plan
 	problems       []manifest.Problem // validation errors, any of which rejects the request
 	warnings       []string
@@ -77,7 +79,7 @@ func (h *objectHandlers) authzResourceForApply(ctx context.Context, in *applyInp
 	plan.diff = manifest.Diff(managed, plan.desiredObjects, in.Body.Prune)
 	plan.validate(current)
 
-	// Without changes, the attempt is recorded in the log of every tenant that the request names.
+	// If nothing would change, the apply request is recorded in the audit log of every tenant that the request names.
 	if len(plan.problems) == 0 && !plan.diff.Empty() {
 		plan.addChangesToAuditResource(&resource, current, in.Body.DryRun)
 	}
@@ -106,8 +108,9 @@ func (p *applyPlan) addChangesToAuditResource(resource *authz.Resource, current 
 	}
 }
 
-// apply executes the plan, or returns it with its digest in a dry run. The state machine validates the
-// command again, because another write may be committed first.
+// apply makes the changes that were planned for the submitted manifests. A dry run only returns them, with a hash by
+// which the client can confirm them. The state machine validates the command again, because another write may be
+// committed first.
 func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[wire.Applied], error) {
 	plan := &in.plan
 	if len(plan.problems) > 0 {
@@ -133,7 +136,8 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 		return respond(out), nil
 	}
 
-	// An empty plan succeeds with any digest, so that a confirmed request can be retried safely.
+	// If there is nothing to change, the hash of the confirmed dry run is not compared, so that a confirmed request
+	// can be retried safely.
 	if plan.diff.Empty() {
 		return respond(out), nil
 	}
@@ -220,7 +224,8 @@ func (a auditedObjects) AuditSummary() any {
 	}{DryRun: a.DryRun, Count: len(a.Objects)}
 
 	for _, object := range a.Objects {
-		raw, _ := json.Marshal(object) // The summary is used only after the full value was encoded.
+		// This cannot fail: the same objects were encoded before, when they proved too large for the audit event.
+		raw, _ := json.Marshal(object)
 		sum := sha256.Sum256(raw)
 		summary.Objects = append(summary.Objects, objectHash{Object: object.Ref.String(), SHA256: hex.EncodeToString(sum[:])})
 	}

@@ -47,7 +47,8 @@ func activeKeyFilter(view *state.View, now time.Time) func(*command.Key) bool {
 	}
 }
 
-// describeExpiredKeys returns the text for wire.Applied.Effects, or nil if no key expires.
+// describeExpiredKeys returns the message that tells the user which API keys an apply causes to expire (see
+// wire.Applied.Effects), or nil if no key expires.
 func describeExpiredKeys(keys []command.Key) []string {
 	if len(keys) == 0 {
 		return nil

@@ -36,7 +36,7 @@ func TestApplyCreatesUpdatesAndPrunesObjects(t *testing.T) {
 	}
 	f.checkAwaitedTenants("acme")
 
-	// The credential is sealed again, so its ciphertext differs although it is unchanged.
+	// The credential is encrypted again for this second apply, so its ciphertext differs although it is unchanged.
 	index := f.view().Index()
 	if applied := f.apply(acmeManifest); len(applied.Unchanged) != 5 || !applied.Empty() || f.view().Index() != index {
 		t.Errorf("repeated apply: %+v", applied)
@@ -145,7 +145,8 @@ func TestPruneDeletesOnlyWritableObjectsOfTheNamedTenants(t *testing.T) {
 		if formatRefs(plan.Pruned) != tt.wantPruned || formatRefs(plan.Unchanged) != tt.wantUnchanged {
 			t.Errorf("%s prunes %v and keeps %v, want %q and %q", tt.token, plan.Pruned, plan.Unchanged, tt.wantPruned, tt.wantUnchanged)
 		}
-		f.withToken(tt.token).expect(403, "POST", "/apply", wire.Apply{Prune: true}) // An empty manifest names no tenant.
+		// Pruning is denied, because an empty manifest names no tenant in which the caller has a role.
+		f.withToken(tt.token).expect(403, "POST", "/apply", wire.Apply{Prune: true})
 	}
 
 	const globexProject = "---\nkind: Project\nmetadata: {name: shop, tenant: globex}\nspec: {environments: {prod: {}}}\n"
@@ -250,7 +251,7 @@ func TestChangingInstructionsTextWithoutChangingItsVersionIsRejected(t *testing.
 		{"version: 3, text: Guess.", 422},
 		{"version: 3, text: Cite., terms: {client: Mandant}", 422},
 		{"version: 4, text: Guess.", 200},
-		{"version: 3, text: Cite.", 200}, // a rollback
+		{"version: 3, text: Cite.", 200}, // Returning to an earlier version number is allowed.
 	}
 	for _, step := range steps {
 		f.expectApply(step.status, "kind: Instructions\nmetadata: {name: style, tenant: acme, project: web}\nspec: {"+step.spec+"}\n")

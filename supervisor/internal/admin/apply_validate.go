@@ -85,8 +85,9 @@ func checkDuplicates(objects []manifest.Object) []manifest.Problem {
 	return problems
 }
 
-// checkInstructionVersions reports Instructions objects whose text or terms change while their version stays the
-// same. The usage record of a request names only the version, so it could not tell the old text from the new.
+// checkInstructionVersions reports Instructions objects (versioned system prompts) whose text or terms change while
+// their version stays the same. The usage record of a request names only the version, so it could not tell the old
+// text from the new.
 func checkInstructionVersions(view *state.View, objects []manifest.Object) []manifest.Problem {
 	var problems []manifest.Problem
 	for _, object := range objects {

@@ -150,7 +150,8 @@ func (h *auditHandlers) search(_ context.Context, in *wire.AuditQuery) (*huma.St
 
 	return h.streamLines("search the audit log", func(ctx context.Context, out lineWriter) error {
 		return h.store.Search(ctx, query, func(line []byte) error {
-			out.Write(line) // A bufio.Writer repeats an error in the next call.
+			// The error can be ignored here, because a bufio.Writer returns it again from the next call.
+			out.Write(line)
 			return out.WriteByte('\n')
 		})
 	}), nil

@@ -71,7 +71,7 @@ func TestEveryRouteRequiresAValidToken(t *testing.T) {
 	}
 }
 
-// An authenticator that returns an incomplete principal without an error has a bug.
+// An authenticator that returns a user identity with missing fields, but no error, has a bug.
 func TestIncompletePrincipalPanicsInDevelopment(t *testing.T) {
 	f := newFixture(t)
 	admins := []access.Role{access.PlatformAdmin}

@@ -39,8 +39,8 @@ const (
 
 var errNoSnapshots = huma.Error501NotImplemented("this node does not support snapshots")
 
-// backupHandlers serves the operations on snapshots, key shares and the cluster key, which together make up
-// a complete backup.
+// backupHandlers serves the operations on snapshots, key shares (per-tenant decryption secrets) and the cluster's
+// master key, which together make up a complete backup.
 type backupHandlers struct {
 	*base
 	snapshots Snapshots
@@ -127,8 +127,8 @@ func (h *backupHandlers) dryRunSnapshotRestore(ctx context.Context, in *Snapshot
 		return nil, errNoSnapshots
 	}
 
-	// Read the state before the dry run, so that the plan digest cannot cover a change that the dry run did not
-	// see.
+	// Read the state before the dry run, so that the hash that the user later confirms cannot cover a change that
+	// the dry run did not see.
 	view := h.view()
 	snapshotHash := sha256.New()
 	body := io.TeeReader(in.body, snapshotHash)
@@ -160,7 +160,8 @@ func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapsho
 	body := &digestCheckingSnapshotReader{body: bufio.NewReader(in.body), hash: sha256.New(), view: h.view, planDigest: in.PlanDigest}
 	err := h.snapshots.RestoreSnapshot(context.WithoutCancel(ctx), body)
 	if body.planChanged.Load() {
-		err = state.PlanChangedError() // RestoreSnapshot has seen only a truncated file.
+		// The reader cut the upload short because the confirmed hash no longer matched. Report that cause.
+		err = state.PlanChangedError()
 	}
 	if err != nil {
 		return nil, h.toHTTPError(action, err)

@@ -26,14 +26,15 @@ type KeyShares interface {
 	Restore(ctx context.Context, sealed []byte) ([]shares.Restored, error)
 }
 
-// keySharesAuditObjectName names the key shares in audit events.
+// keySharesAuditObjectName names the key shares (the per-tenant decryption secrets) in audit events.
 const keySharesAuditObjectName = "the tenants' key shares"
 
 var errNoKeyShares = huma.Error501NotImplemented("this node does not store key shares")
 
 type saveSharesInput struct{ Body wire.SaveShares }
 
-// savedSharesAuditDetail is recorded in the audit log when key shares are saved.
+// savedSharesAuditDetail is recorded in the audit log when the tenants' key shares (their decryption secrets) are
+// backed up.
 type savedSharesAuditDetail struct {
 	Recipient string `json:"recipient"`
 	Tenants   int    `json:"tenants,omitempty"`
@@ -84,7 +85,8 @@ func (h *backupHandlers) saveShares(ctx context.Context, in *saveSharesInput) (*
 
 type restoreSharesInput struct{ Body wire.RestoreShares }
 
-// restoredSharesAuditDetail is recorded in the audit log when key shares are restored.
+// restoredSharesAuditDetail is recorded in the audit log when the tenants' key shares (their decryption secrets) are
+// restored from a backup.
 type restoredSharesAuditDetail struct {
 	Tenants []string `json:"tenants"`
 	Refused []string `json:"refused,omitempty"`

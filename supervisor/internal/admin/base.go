@@ -70,7 +70,7 @@ func (b *base) toHTTPError(action string, err error) error {
 	return problem.FromError(b.log, action, err)
 }
 
-// commitCommand commits cmd and returns its result, without waiting until it is enforced.
+// commitCommand commits cmd and returns its result, without waiting until the change takes effect on the nodes.
 func (b *base) commitCommand(ctx context.Context, action, commandID string, cmd command.Command) (any, error) {
 	result, err := b.cluster.ProposeID(ctx, commandID, cmd)
 	if err != nil {

@@ -22,7 +22,7 @@ type Statements interface {
 	Statement(tenant bulkhead.TenantID, month string) ([]byte, error)
 }
 
-// billingHandlers serves statements, receipts, corrections and price books.
+// billingHandlers serves monthly billing statements, usage receipts, corrections of charges, and price lists.
 type billingHandlers struct {
 	*base
 	usage         Usage
@@ -167,7 +167,8 @@ func (h *billingHandlers) listPrices(ctx context.Context, query *wire.PricesQuer
 			return true
 		}
 
-		// Versions come newest first, so the first match of a bare name is the newest version.
+		// Versions come newest first, so the first match of a price book name without "@VERSION" is the newest
+		// version.
 		name, _, _ := strings.Cut(version.Version, "@")
 		if query.Version != version.Version && query.Version != name {
 			return true

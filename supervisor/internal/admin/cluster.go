@@ -27,7 +27,7 @@ type Membership interface {
 	// new leader.
 	Transfer(ctx context.Context, node string) (string, error)
 	// Remove removes node from the cluster permanently. The caller must check that enough voters remain.
-	// Remove fails if a tenant's journal would lose the majority of its replicas. With acceptLoss it
+	// Remove fails if a tenant's request log would lose the majority of its replicas. With acceptLoss it
 	// instead discards the records that only the lost replicas held, and can be repeated until it succeeds.
 	Remove(ctx context.Context, commandID, node string, acceptLoss bool) error
 }
@@ -202,7 +202,8 @@ func authzResourceForRemoveNode(_ context.Context, in *removeNodeInput) (authz.R
 }
 
 // removeNode removes a node from the cluster, unless it is a voter and fewer than minLiveVoters would remain.
-// A non-voter, such as a node that was lost in a recovery, can always be removed.
+// A non-voter, such as a node that was dropped from the voters when the cluster was recovered from a lost quorum,
+// can always be removed.
 func (h *clusterHandlers) removeNode(ctx context.Context, in *removeNodeInput) (*noContent, error) {
 	status, err := h.clusterStatus(ctx, h.membership)
 	if err != nil {

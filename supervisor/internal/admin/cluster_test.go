@@ -15,7 +15,8 @@ import (
 // isWaitForNodesCall reports whether a call of the fake membership waited for all nodes to apply an index.
 func isWaitForNodesCall(call string) bool { return strings.HasPrefix(call, "everywhere ") }
 
-// checkMembershipCalls compares the calls of the fake membership, except for waits, with want.
+// checkMembershipCalls compares the calls of the fake membership, except for those that wait for replication, with
+// want.
 func checkMembershipCalls(f *fixture, want ...string) {
 	f.t.Helper()
 	if got := slices.DeleteFunc(f.membership.Calls(), isWaitForNodesCall); !slices.Equal(got, want) {

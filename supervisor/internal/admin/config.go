@@ -56,7 +56,8 @@ type ClusterConfig struct {
 	Membership Membership
 	Snapshots  Snapshots // optional
 	Shares     KeyShares // optional
-	// Rekey seals every secret again with the first key in the nodes' key files. It is optional.
+	// Rekey re-encrypts every stored secret with the cluster's new master key, which is the first in each node's key
+	// file. It is optional.
 	Rekey func(ctx context.Context) (wire.Rekeyed, error)
 }
 
@@ -82,8 +83,8 @@ type BillingConfig struct {
 
 // UploadConfig holds the stores for uploaded files.
 type UploadConfig struct {
-	Plugins BlobStore // plugin binaries, which have no owner
-	Weights BlobStore // model files, whose owners are named by weights.OwnerDir
+	Plugins BlobStore // plugin binaries, which belong to no tenant
+	Weights BlobStore // model weights, in one directory per owner; see weights.OwnerDir
 	// CheckPlugin returns an error if the binary cannot run as a plugin on this node.
 	CheckPlugin func(name, digest string, binary *os.File) error
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 )
 
-// Exporter exports the data of tenants and provides the key for certificates of destruction.
+// Exporter exports the data of tenants and provides the key that verifies the certificates which attest that a
+// tenant's data was destroyed.
 type Exporter interface {
 	// EstimateSize returns the approximate size of a tenant's export in bytes.
 	EstimateSize(tenant bulkhead.TenantID) int64
@@ -29,7 +30,7 @@ type Exporter interface {
 	VerifierKey() string
 }
 
-// erasureHandlers serves the operations that export, hold and erase the data of tenants.
+// erasureHandlers serves the operations that export a tenant's data, place it under legal hold and erase it.
 type erasureHandlers struct {
 	*base
 	exporter Exporter

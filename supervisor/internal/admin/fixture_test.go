@@ -178,7 +178,7 @@ func (u *fakeUsers) countFailure(netip.Addr) {
 }
 
 // fixture is an admin API on node n1 of a fake three-node cluster, together with the headers that requests
-// to it carry. By default these are the admin token and a reason.
+// to it carry. By default these are the admin token and a reason for the audit log.
 type fixture struct {
 	*admintest.Fixture
 	t          *testing.T
@@ -223,7 +223,8 @@ func newAcmeFixture(t *testing.T) *fixture {
 	return f
 }
 
-// newMultiTenantFixture starts an API with the objects of multiTenantManifest, four keys and a grant.
+// newMultiTenantFixture starts an API with the objects of multiTenantManifest, four API keys and a time-limited
+// grant of access to a request log.
 func newMultiTenantFixture(t *testing.T) *fixture {
 	t.Helper()
 	f := newFixture(t)
@@ -519,7 +520,7 @@ func (f *fixture) routesByOperation() map[string]string {
 	return routes
 }
 
-// successfulRequestReceipt returns the receipt of a request that has just been served.
+// successfulRequestReceipt returns the usage record of a request that has just been served.
 func successfulRequestReceipt(tenant bulkhead.TenantID, env string) receipt.Receipt {
 	now := time.Now()
 	return receipt.Receipt{

@@ -16,7 +16,7 @@ const (
 	testLogPath = "/logs?tenant=acme&env=test"
 )
 
-// testEnvGrant gives the platform administrator access to the content of acme's test environment. The
+// testEnvGrant gives the platform administrator access to the request log of acme's test environment. The
 // address differs from the administrator's in case.
 var testEnvGrant = wire.CreateGrant{To: "Platform-Admin@bank.example", Envs: []string{"test"}, Reason: "incident 8", ExpiresIn: 7200}
 

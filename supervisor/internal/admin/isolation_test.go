@@ -130,7 +130,8 @@ func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
 	}
 }
 
-// The number of omitted rows must not reveal other tenants either.
+// The stream reports how many tenants it left out because of its row limit. That count must not include tenants that
+// are hidden from the caller.
 func TestActivityStreamContainsOnlyVisibleTenants(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	for token, want := range map[string]string{

@@ -173,8 +173,8 @@ func (h *keyHandlers) generateSecret(commandID string, key *command.Key) (string
 	return secret, nil
 }
 
-// rotateKey creates a successor of a key. The successor gets the same lifetime, limited by the current
-// policies.
+// rotateKey creates a new API key to replace an existing one. The new key gets the same lifetime, limited by the
+// current policies.
 func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*response[wire.KeyCreated], error) {
 	var req wire.RotateKey
 	if in.Body != nil {
@@ -223,8 +223,8 @@ func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*respo
 	return h.respondWithSecretOrLink(ctx, in.commandID, &successor, secret, req.WrapSeconds)
 }
 
-// rotatedKeyExpiry returns when the old key of a rotation expires. Without an overlap that is a minute ago, so
-// that the key is invalid immediately even on nodes whose clocks are behind.
+// rotatedKeyExpiry returns when the old key of a rotation expires. Without a grace period in which both keys are
+// valid, that is a minute ago, so that the key is invalid immediately even on nodes whose clocks are behind.
 func rotatedKeyExpiry(now time.Time, overlapSeconds *int64) time.Time {
 	switch {
 	case overlapSeconds == nil:

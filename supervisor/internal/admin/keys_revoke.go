@@ -25,7 +25,7 @@ type revocationPlan struct {
 	keysToKeep []bulkhead.KeyID
 }
 
-// digest identifies the set of keys that the plan revokes.
+// digest returns a hash of the set of API keys that the plan revokes.
 func (p *revocationPlan) digest() string {
 	ids := make([]string, len(p.keysToRevoke))
 	for i, id := range p.keysToRevoke {
@@ -123,7 +123,8 @@ func (h *keyHandlers) revokeKeys(ctx context.Context, in *bodyInput[wire.RevokeK
 // executeRevocation revokes the keys of plan, unless the request confirmed a different plan. Each command
 // names one key, so a key that is created in the meantime cannot be affected.
 func (h *keyHandlers) executeRevocation(ctx context.Context, in *bodyInput[wire.RevokeKeys], plan *revocationPlan) error {
-	// An empty plan succeeds with any digest, so that a confirmed request can be retried safely.
+	// If no key is left to revoke, the hash of the confirmed dry run is not compared, so that a confirmed request
+	// can be retried safely.
 	if in.Body.PlanDigest != "" && len(plan.keysToRevoke) > 0 && in.Body.PlanDigest != plan.digest() {
 		return h.toHTTPError("revoke keys", state.PlanChangedError())
 	}

@@ -90,8 +90,8 @@ func isAnotherUser(principal access.Principal, email string) bool {
 	return principal.Email != "" && !strings.EqualFold(email, principal.Email)
 }
 
-// checkKeyOwner validates the owner of a new key. Personal keys are limited to test and sandbox, and users
-// can create them only for themselves. The holder of the admin token must name the owner.
+// checkKeyOwner validates the owner of a new key. Personal keys are limited to the test and sandbox environments,
+// and users can create them only for themselves. The holder of the admin token must name the owner.
 func checkKeyOwner(creator access.Principal, req *wire.CreateKey, owner string) error {
 	if owner != "" && !manifest.ValidOwner(owner) {
 		return problem.InvalidParam("owner", "is not an email address")
@@ -181,7 +181,8 @@ func requireLaunchCheck(view *state.View, req *wire.CreateKey) error {
 		fmt.Sprintf("%s requires a launch check first: bulkhead doctor --launch --team %s/%s", req.Env, req.Tenant, req.Project))
 }
 
-// defaultServiceName returns the service name of the key's service account, or "" if it does not exist.
+// defaultServiceName returns the name of the application that the API key's service account is configured for, or ""
+// if it does not exist.
 func defaultServiceName(view *state.View, req *wire.CreateKey) string {
 	ref := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: req.Tenant, Project: req.Project, Name: req.ServiceAccount}
 	account, ok := storedSpec(view, ref).(*manifest.ServiceAccount)

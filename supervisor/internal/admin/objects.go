@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// Vault holds the key pair to which provider credentials are sealed.
+// Vault holds the key pair with which provider credentials are encrypted.
 type Vault interface {
 	PublicKey() []byte
 	// Open decrypts sealed. It fails unless context is the value that was used for sealing.

@@ -29,10 +29,12 @@ const (
 	reasonOwnedByUser           = "owned"
 )
 
-// neverUsedGracePeriodDays is for how many days a new item is not reported merely because it has not been used yet.
+// neverUsedGracePeriodDays is for how many days a new API key, service account or tenant is not reported merely
+// because it has not been used yet.
 const neverUsedGracePeriodDays = 7
 
-// orphanReportLimitations is included in every report, so that an empty report is not misread.
+// orphanReportLimitations lists what the report of unused and ownerless resources cannot detect. Every report
+// includes it, so that an empty one is not taken as proof that all is well.
 var orphanReportLimitations = []string{
 	"whether an owner still works here: the gateway has no user directory; when a user leaves, " +
 		"run bulkhead key revoke --owner EMAIL, then bulkhead get orphans --owner EMAIL",
@@ -90,7 +92,8 @@ type unusedResourceFinder struct {
 // accountName identifies a service account within a tenant.
 type accountName struct{ project, name string }
 
-// addReportEntry adds item to the report, unless it is too new to be reported for that reason.
+// addReportEntry adds item to the report of unused and ownerless resources, unless it was created too recently to be
+// reported for the given reason.
 func (f *unusedResourceFinder) addReportEntry(item wire.Orphan, reason, explanation, remedy string) {
 	isNotUsedYet := reason == reasonNeverUsed || reason == reasonNoKeys
 	isNew := item.CreatedAt.After(f.unusedCutoff) && item.CreatedAt.After(f.now.AddDate(0, 0, -neverUsedGracePeriodDays))

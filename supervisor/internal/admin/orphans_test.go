@@ -12,7 +12,8 @@ import (
 // ageWhenReportedAsUnused is an age at which a never-used object is reported as unused, because its first week has passed.
 const ageWhenReportedAsUnused = 8 * day
 
-// checkOrphans compares the orphans, formatted as "KIND TENANT NAME REASON", with want in any order.
+// checkOrphans compares the reported unused and ownerless resources, formatted as "KIND TENANT NAME REASON", with
+// want in any order.
 func checkOrphans(f *fixture, query string, want ...string) {
 	f.t.Helper()
 	var list wire.Orphans

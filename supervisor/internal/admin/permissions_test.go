@@ -10,10 +10,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 )
 
-// permissionMatrixTokens are the columns of the permission matrix. The admin token is configured to read content.
+// permissionMatrixTokens holds the bearer token of each caller in the permission matrix, in column order. In this
+// test the admin token may also read the tenants' request logs.
 var permissionMatrixTokens = []string{admintest.Token, platformAdmin, platformAuditor, acmeOwner, acmePowerUser, acmeUser, tenantAuditor, globexOwner, userWithoutRole}
 
-// verdict is the expected treatment of a request.
+// verdict is the expected authorization outcome of a request, such as allowed or denied.
 type verdict byte
 
 const (
@@ -33,11 +34,11 @@ func (v verdict) reachesHandler() bool {
 type auditMode int
 
 const (
-	auditedRead auditMode = iota // one event
-	// an event before and one after the write, or one event if the request is not authorized
+	auditedRead auditMode = iota // one audit event
+	// an audit event before and one after the write, or one event if the request is not authorized
 	auditedWrite
-	unaudited       // no event
-	publicUnaudited // no event and no authentication
+	unaudited       // no audit event
+	publicUnaudited // no audit event and no authentication
 )
 
 // The audit logs that can receive the events of a request.

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// The tests in this file check that a request with the digest of a reviewed plan executes exactly that plan
+// The tests in this file check that a request that carries the hash of a dry run's changes makes exactly those changes
 // or nothing.
 
 const planChangedCodeJSON = `"code":"plan_changed"`
@@ -24,7 +24,8 @@ func acmeWithModel(model string) string {
 	return strings.ReplaceAll(acmeManifest, "model: tiny", "model: "+model)
 }
 
-// withPlanDigest performs a dry run of req and returns req with the digest of the resulting plan.
+// withPlanDigest performs a dry run of req and returns req with the hash of the previewed changes, which confirms
+// them.
 func withPlanDigest(f *fixture, req wire.Apply) wire.Apply {
 	f.t.Helper()
 	dryRun := req
@@ -83,8 +84,8 @@ func TestApplyIsRejectedIfMoreKeysWouldExpireThanInTheConfirmedDryRun(t *testing
 	expectPlanChanged(f, "POST", "/apply", req)
 }
 
-// The concurrent write is committed after the handler has compared the digest, so only the state machine can
-// detect it.
+// The concurrent write is committed after the handler has compared the hash of the confirmed dry run, so only the
+// state machine can detect it.
 func TestConfirmedApplyFailsIfAConcurrentWriteCommitsFirst(t *testing.T) {
 	f, req := newFixtureWithConfirmedPruneRequest(t)
 	f.Cluster.SetProposeHook(func(command.Command) error {
@@ -127,7 +128,7 @@ func TestBulkRevocationIsRejectedIfKeysChangedSinceTheDryRun(t *testing.T) {
 
 	current := confirm()
 	f.expect(200, "POST", "/keys/revoke", current)
-	f.expect(200, "POST", "/keys/revoke", current) // a retry
+	f.expect(200, "POST", "/keys/revoke", current) // Repeating the confirmed request also succeeds.
 	if f.storedKey(added.ID).RevokedAt == 0 {
 		t.Error("the confirmed plan did not revoke the key")
 	}

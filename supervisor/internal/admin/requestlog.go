@@ -261,7 +261,9 @@ func (h *requestLogHandlers) sendNewLines(
 			newestFirst = append(newestFirst, record)
 			return nil
 		})
-	body.Close() // Release the worker before writing to a client that may be slow.
+	// Close the response, which lets the tenant's idle worker process be stopped, before writing to a client that
+	// may be slow.
+	body.Close()
 
 	for _, record := range slices.Backward(newestFirst) {
 		err = errors.Join(err, encoder.Encode(toLogLine(record)))

@@ -22,7 +22,7 @@ import (
 )
 
 // This file has the operations that merge the request logs of several tenants. They return no users,
-// costs or content, so they need no grant.
+// costs or content, so the caller needs no permission from the tenants' owners.
 
 const (
 	// maxConcurrentQueries limits how many workers are queried at a time. It also limits how many tenants
@@ -65,7 +65,7 @@ func tenantsAndParamsForRequestsQuery(view *state.View, query *wire.RequestsQuer
 		Failed:  query.Failed,
 		From:    from,
 		To:      query.To,
-		Limit:   query.Limit + 1, // The extra request shows whether there are more.
+		Limit:   query.Limit + 1, // Fetch one more than the limit to learn whether the list is truncated.
 	})
 
 	if query.Recent && query.Tenant == "" && query.Request == "" {
@@ -231,8 +231,8 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 	}), nil
 }
 
-// advanceAll advances the cursors of all tenants that pass the optional filter, and returns the tenants
-// whose cursors have moved.
+// advanceAll stores the newest usage sequence number of all tenants that pass the optional filter, and returns the
+// tenants that have new usage records since the last call.
 func (c lastSeenUsageSeqByTenant) advanceAll(view *state.View, tenantFilter string) []bulkhead.TenantID {
 	var moved []bulkhead.TenantID
 	for _, id := range view.Tenants() {

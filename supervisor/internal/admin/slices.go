@@ -11,7 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// gpuSliceHandlers serves the operations that report on GPUs and their slices.
+// gpuSliceHandlers serves the operations that report on GPUs and their slices, the partitions of a GPU that are
+// allocated to tenants.
 type gpuSliceHandlers struct {
 	*base
 	membership Membership
@@ -58,7 +59,8 @@ func (h *gpuSliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[
 	return respond(wire.Hardware{Nodes: nodes}), nil
 }
 
-// freeGPUSlicesByProfile returns how many more slices of each profile fit on device, omitting profiles that do not fit.
+// freeGPUSlicesByProfile returns how many more GPU slices of each profile (a slice size, such as 1g.18gb) fit on
+// device, omitting profiles that do not fit.
 func freeGPUSlicesByProfile(device gpu.Device, allocations []gpu.Allocation) []wire.FreeSlices {
 	free := []wire.FreeSlices{}
 	if count := countFittingSlices(device, allocations, gpu.Request{Whole: true}); count > 0 {

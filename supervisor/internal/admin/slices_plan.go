@@ -55,25 +55,26 @@ type gpuSlicePlanner struct {
 	view             *state.View
 	submittedObjects []manifest.Object
 	nodes            []plannedNode
-	unplacedClaims   []wire.PlannedSlice // submitted claims that do not fit, with the reasons
+	unplacedClaims   []wire.PlannedSlice // requested GPU slices that fit on no node, with the reasons
 }
 
 // plannedNode is a node with the GPU slice claims that the simulation has placed on it.
 type plannedNode struct {
 	placement.Node
-	unchangedSlices  []gpu.Allocation // existing slices of submitted claims that are unchanged
-	newSliceRequests []gpu.Request    // claims that need new slices
+	unchangedSlices  []gpu.Allocation // GPU slices that stay, because their request is unchanged
+	newSliceRequests []gpu.Request    // requests for which a new GPU slice must be allocated
 	// gpuArrangement says where newSliceRequests go, and which existing slices must move to make room.
 	gpuArrangement gpu.Arrangement
 }
 
 // nodeCandidate is the result of trying to place one tenant's GPU slice claims on one node.
 type nodeCandidate struct {
-	nodeIndex         int               // position in gpuSlicePlanner.nodes
-	node              plannedNode       // the node with the claims that fit
-	rejectionsByClaim map[string]string // reasons by the names of the claims that do not fit
-	canRunTenant      bool              // false if the node cannot run the tenant at all
-	rank              []int             // compared lexicographically; the lowest wins
+	nodeIndex int         // position in gpuSlicePlanner.nodes
+	node      plannedNode // the node after placing those GPU slice requests that fit
+	// rejectionsByClaim maps the name of each GPU slice request that does not fit on the node to the reason.
+	rejectionsByClaim map[string]string
+	canRunTenant      bool  // false if the node cannot run the tenant at all
+	rank              []int // sort key of this node; the lexicographically lowest is chosen
 }
 
 // newSlicePlanner returns a planner that starts from the current GPU allocations. It leaves out the allocations
@@ -102,7 +103,8 @@ func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []m
 	return p
 }
 
-// submittedClaim returns the SliceClaim with the given tenant and name if the request contains it.
+// submittedClaim returns the SliceClaim (a request for a part of a GPU) with the given tenant and name if the
+// request contains it.
 func (p *gpuSlicePlanner) submittedClaim(tenant, name string) (manifest.Object, bool) {
 	for _, object := range p.submittedObjects {
 		if object.Kind == manifest.KindSliceClaim && string(object.Tenant) == tenant && object.Name == name {
@@ -117,7 +119,7 @@ func (p *gpuSlicePlanner) submittedClaim(tenant, name string) (manifest.Object, 
 func (p *gpuSlicePlanner) placeTenant(id bulkhead.TenantID) {
 	tenant := p.placementConstraintsOfTenant(id)
 	var best *nodeCandidate
-	reasons := map[string][]string{} // by claim, the reason of each node that rejects it
+	reasons := map[string][]string{} // for each GPU slice request, why each node cannot take it
 	for i := range p.nodes {
 		candidate := p.tryNode(i, tenant)
 		for claim, reason := range candidate.rejectionsByClaim {
@@ -142,7 +144,8 @@ func (p *gpuSlicePlanner) placeTenant(id bulkhead.TenantID) {
 }
 
 // placementConstraintsOfTenant returns the placement constraints that the tenant would have with the submitted objects. It
-// omits pending claims that were not submitted, which simply stay pending.
+// omits stored GPU slice requests that are still waiting for capacity and were not submitted again; those keep
+// waiting.
 func (p *gpuSlicePlanner) placementConstraintsOfTenant(id bulkhead.TenantID) placement.Tenant {
 	var current []manifest.Object
 	for _, claim := range p.view.ObjectsOf(manifest.KindSliceClaim, id) {
@@ -172,7 +175,8 @@ func (p *gpuSlicePlanner) placementConstraintsOfTenant(id bulkhead.TenantID) pla
 	return tenant
 }
 
-// tryNode places as many of the tenant's claims as possible on a copy of p.nodes[index], and ranks the result.
+// tryNode places as many of the tenant's requested GPU slices as possible on a copy of p.nodes[index], and ranks the
+// result.
 func (p *gpuSlicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidate {
 	node := p.nodes[index]
 	node.unchangedSlices = slices.Clip(node.unchangedSlices) // Appending must not write into the original's array.

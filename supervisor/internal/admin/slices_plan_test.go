@@ -56,7 +56,8 @@ func newGPUFixture(t *testing.T) *fixture {
 	return f
 }
 
-// planNewClaim returns the planned slice of a new claim and the number of slices that must move for it.
+// planNewClaim returns the planned placement of a new request for a GPU slice, and the number of existing slices
+// that must move to make room.
 func planNewClaim(f *fixture, tenant bulkhead.TenantID, spec string) (planned wire.PlannedSlice, moves int) {
 	f.t.Helper()
 	var plan wire.SlicePlan
@@ -74,7 +75,7 @@ func TestGPUPlacementPreviewAssignsANodeOrExplainsWhyRequestDoesNotFit(t *testin
 		name   string
 		tenant bulkhead.TenantID
 		spec   string
-		node   string // empty if the claim must wait
+		node   string // expected node; empty if the GPU slice fits nowhere
 		moves  int
 		reason string
 	}{

@@ -128,7 +128,8 @@ func (h *tenantHandlers) resetRequestLog(ctx context.Context, in *tenantWriteInp
 	id := bulkhead.TenantID(in.Tenant)
 	before, _ := h.view().Tenant(id)
 
-	// The suspensions get random command IDs, because a repeated request must execute them again.
+	// The commands that suspend and resume the tenant get random command IDs, because a repeated request must
+	// execute them again.
 	err := h.setSuspended(ctx, action, randomCommandID(), id, true)
 	if err == nil {
 		_, err = h.commitAndAwaitEnforcement(ctx, action, in.commandID, &command.ResetLog{Tenant: id}, id)

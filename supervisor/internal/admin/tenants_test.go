@@ -44,7 +44,8 @@ func TestFailedRequestLogResetLeavesTenantUnsuspendedAndCanBeRetried(t *testing.
 	}
 }
 
-// A worker keeps deleting expired records until it receives a new revision of its tenant.
+// A legal hold must increment the revision of the tenant's configuration. Until the tenant's worker process receives
+// a new revision, it keeps deleting expired request log records.
 func TestPlacingALegalHoldIncrementsTheTenantsConfigRevision(t *testing.T) {
 	f := newAcmeFixture(t)
 	before, _ := f.view().Tenant("acme")

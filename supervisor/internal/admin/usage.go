@@ -43,7 +43,7 @@ func (h *usageHandlers) register(api *API) {
 	registerOperation(api, get("overview", "/overview", "Compare today's spending with yesterday's and with the budgets"),
 		h.authzResourceFuncForList("usage"), h.getOverview)
 
-	// Activity is streamed because polling would add an audit event for every frame and tenant.
+	// Activity is streamed because polling would add an audit event for every poll and tenant.
 	activity := get("watch-activity", "/activity", "Stream request rates, usage and limits of the busiest tenants")
 	registerOperation(api, activity.withJSONLines("One frame per line.", schemaOf[wire.Activity](api)),
 		h.authzResourceForActivity, h.watchActivity)

@@ -58,14 +58,14 @@ func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQ
 	}), nil
 }
 
-// activityStream holds the state that one stream keeps between frames.
+// activityStream holds the state that one live stream of tenant usage keeps between its periodic updates (frames).
 type activityStream struct {
 	handlers *usageHandlers
 	query    *wire.ActivityQuery
 
 	lastFrameAt       time.Time
-	lastRequestCounts map[bulkhead.TenantID]int64 // request counts in the last frame
-	wasActive         map[bulkhead.TenantID]bool  // true for tenants with requests since the first frame
+	lastRequestCounts map[bulkhead.TenantID]int64 // each tenant's requests today, as of the previous update
+	wasActive         map[bulkhead.TenantID]bool  // true for tenants with requests since the stream started
 }
 
 // nextFrame returns the current activity of the tenants that the caller may see.
@@ -89,7 +89,7 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 		activity.Tenant = id
 		activity.Suspended = tenant.Suspended
 
-		// negative after midnight, when the daily count restarts
+		// The difference is negative just after midnight, when the daily count restarts
 		newRequests := activity.Requests - s.lastRequestCounts[id]
 		if newRequests > 0 && !s.lastFrameAt.IsZero() {
 			activity.Rate = float64(newRequests) / query.Now.Sub(s.lastFrameAt).Seconds()

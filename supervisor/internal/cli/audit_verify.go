@@ -133,7 +133,8 @@ func (a *app) verifyAuditExport(path, key string) error {
 	return a.print(auditExportReportTable(report), report)
 }
 
-// readVerifierKey parses key as a verifier key or, failing that, as the name of a file that contains one.
+// readVerifierKey parses key as a public key that verifies signed notes or, failing that, as the name of a file that
+// contains one.
 func readVerifierKey(key string) (note.Verifier, error) {
 	v, err := note.NewVerifier(strings.TrimSpace(key))
 	if err == nil {

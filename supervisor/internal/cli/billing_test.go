@@ -21,7 +21,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// This test follows a month end: it reconciles invoices, makes corrections, closes the month, and verifies
+// This test follows a month end: it reconciles invoices, makes corrections, finalizes the month's usage, and verifies
 // the statement offline.
 func TestBillingMonthCanBeReconciledFinalizedAndItsStatementVerified(t *testing.T) {
 	t.Parallel()
@@ -99,7 +99,8 @@ func checkReconciliation(t *testing.T, s *shell) {
 	}
 }
 
-// checkCorrections settles the cost of the interrupted attempt on January 8, and then records a refund.
+// checkCorrections records the actual cost of a provider call that was interrupted on January 8, and then records a
+// refund.
 func checkCorrections(t *testing.T, s *shell) {
 	t.Helper()
 	broken := s.tempFile("broken.csv",
@@ -178,7 +179,8 @@ func TestExampleCommandsInQuestionsMarkdownFileSucceed(t *testing.T) {
 	s, _ := startNodeWithTeams(t)
 	commands := regexp.MustCompile("`bulkhead ([^`]+)`").FindAllStringSubmatch(string(page), -1)
 	for _, c := range commands {
-		// These need a file, a closed month or an audit log.
+		// These example commands need an input file, a finalized billing month or an audit log, which this test does
+		// not have.
 		needsSetup := regexp.MustCompile("^(reconcile|statement show|receipt show|audit|prices) ").MatchString(c[1])
 		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.ExitUsage || (status != cli.ExitOK && !needsSetup) {
 			t.Errorf("bulkhead %s: exit %d\n%s", c[1], status, errs)

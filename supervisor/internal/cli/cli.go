@@ -20,8 +20,8 @@ const (
 	ExitUsage   = 2
 )
 
-// Programs holds the parts of the command line that the daemon implements. Each function blocks until
-// it has finished; Main prints its error.
+// Programs holds the functions behind commands such as "server" and "doctor", which the main package supplies. Each
+// function blocks until it has finished; Main prints its error.
 type Programs struct {
 	Version string
 	Server  func(ctx context.Context, cfg configs.Server) error
@@ -42,7 +42,7 @@ type DevOptions struct {
 	Listen      string // address of the inference API
 	AdminListen string
 	AllowPlain  bool      // allows HTTP without TLS on non-loopback addresses
-	Demo        bool      // sends traffic, exhausts a budget and kills a worker
+	Demo        bool      // runs a demo that sends traffic, exhausts a budget and kills a worker
 	Nodes       int       // 1, or 3 for a cluster on loopback addresses
 	Out         io.Writer // receives the getting-started instructions
 }
@@ -166,7 +166,8 @@ func (a *app) rootCommand() *cobra.Command {
 	)
 	root.SetOut(a.streams.Out) // The completion commands capture the writer when they are created.
 	root.InitDefaultCompletionCmd()
-	// Cobra's completion command exits with 0 for an unknown shell, so replace it with a group.
+	// Cobra's completion command exits with 0 for an unknown shell, so replace it with a parent command that reports
+	// a usage error.
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
 		root.RemoveCommand(c)
 		root.AddCommand(newCommandGroup(c.Use, c.Short, c.Commands()...))

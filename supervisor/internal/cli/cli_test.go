@@ -384,7 +384,7 @@ func TestCLIRejectsRedirectsAndServersThatAreNotTheAdminAPI(t *testing.T) {
 	}
 }
 
-// The first address applies the write and drops the connection. The retry must not apply it again.
+// The node at the first address creates the key and drops the connection. The retry must not apply it again.
 func TestRetriedKeyCreateMakesOneKey(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)

@@ -30,5 +30,5 @@ type ClusterOps interface {
 type InitResult struct {
 	ID   string `json:"id"`
 	Node string `json:"node"`
-	Addr string `json:"addr"` // cluster port
+	Addr string `json:"addr"` // address at which the other nodes reach this node
 }

@@ -32,7 +32,7 @@ func (a *app) keySharesCommand() *cobra.Command {
 		a.keySharesSaveCommand(), a.keySharesRestoreCommand())
 }
 
-// savedShares is the output of cluster shares save.
+// savedShares is the output of "bulkhead cluster shares save", which backs up the tenants' decryption secrets.
 type savedShares struct {
 	File   string `json:"file"`
 	Size   int    `json:"size"`
@@ -72,10 +72,11 @@ func (a *app) keySharesSaveCommand() *cobra.Command {
 	return c
 }
 
-// maxKeyShareBackupBytes limits the size of a file of key shares.
+// maxKeyShareBackupBytes limits the size of a backup file of key shares (the tenants' decryption secrets).
 const maxKeyShareBackupBytes = 256 << 20
 
-// saveShares downloads the encrypted key shares to path, which it replaces atomically.
+// saveShares downloads an encrypted backup of the key shares (the tenants' decryption secrets) to path, which it
+// replaces atomically.
 func saveShares(ctx context.Context, api *client.Client, recipient, path string) (out savedShares, err error) {
 	var body bytes.Buffer
 	save := func(r io.Reader) error {

@@ -310,7 +310,7 @@ func TestWriteFailsOverToNextAddress(t *testing.T) {
 	cut := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	for _, c := range []struct {
 		name    string
-		first   *stubAdmin // nil if nothing listens
+		first   *stubAdmin // the server at the first address; nil if nothing listens there
 		second  *stubAdmin
 		want    int
 		wantErr string

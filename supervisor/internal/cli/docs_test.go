@@ -174,7 +174,7 @@ func TestManifestReferenceIsUpToDate(t *testing.T) {
 	}
 }
 
-// The schema must also reject an unknown field and a wrong type.
+// Besides accepting the examples, the manifests' JSON Schema must reject an unknown field and a wrong type.
 func TestSchemaAcceptsAllExampleManifests(t *testing.T) {
 	t.Parallel()
 	var printed strings.Builder
@@ -202,9 +202,9 @@ func TestSchemaAcceptsAllExampleManifests(t *testing.T) {
 				doc, err := d.Value()
 				m, _ := doc.(jsonObject)
 				if err != nil || m["kind"] == nil {
-					continue // a node's configuration
+					continue // This file is a node's configuration, not a manifest.
 				}
-				m["metadata"].(jsonObject)["revision"] = "7" // as get prints it
+				m["metadata"].(jsonObject)["revision"] = "7" // "bulkhead get" adds a revision, which must be accepted.
 				accepted++
 				if validateSchema(schema, doc) != nil {
 					t.Errorf("%s:%d: %v", name, d.Line(), validateSchema(schema, doc))

@@ -120,8 +120,8 @@ func slicePlanTable(plan wire.SlicePlan) output.Table {
 	return t
 }
 
-// formatAllocations lists the tenants' claims that hold a slice of the given GPU. If gpuID is "", it lists the
-// claims that use only CPUs.
+// formatAllocations lists the tenants' resource requests (claims) that hold a slice of the given GPU. If gpuID is
+// "", it lists the claims that use only CPUs.
 func formatAllocations(allocations []gpu.Allocation, gpuID string) string {
 	var list []string
 	for _, t := range allocations {
@@ -133,7 +133,8 @@ func formatAllocations(allocations []gpu.Allocation, gpuID string) string {
 	return strings.Join(list, ", ")
 }
 
-// formatPlacement returns the GPU of a placement and a description of its slice, such as "1g.18gb at 3".
+// formatPlacement returns the GPU on which a slice is placed, and the slice's size and start position on that GPU,
+// such as "1g.18gb at 3".
 func formatPlacement(p *gpu.SlicePlacement) (gpuID, placement string) {
 	switch {
 	case p == nil:

@@ -115,8 +115,9 @@ func TestGPUPlanCommandPreviewsPlacementWithoutChangingCluster(t *testing.T) {
 	mine := func(spec string) []string {
 		return s.csvRows("gpu", "plan", "-f", s.tempFile("mine.yaml", "kind: SliceClaim\nmetadata: {name: "+spec+"}\n"))
 	}
-	expectRows(t, mine("scoring, tenant: acme}\nspec: {profile: 1g.18gb"), "fits|acme|scoring|n1|GPU-a|1g.18gb at 3|") // unchanged
-	// replaces its current slice
+	// An unchanged request keeps its GPU slice.
+	expectRows(t, mine("scoring, tenant: acme}\nspec: {profile: 1g.18gb"), "fits|acme|scoring|n1|GPU-a|1g.18gb at 3|")
+	// A request for a larger GPU slice replaces the slice that it currently has.
 	expectRows(t, mine("scoring, tenant: acme}\nspec: {profile: 3g.71gb"), "fits|acme|scoring|n1|GPU-a|3g.71gb at 0|")
 	expectRows(t, mine("other, tenant: acme}\nspec: {profile: 3g.71gb"),
 		"waits|acme|other||||n1: no GPU has room for 3g.71gb: would fit after scoring of tenant acme ended")

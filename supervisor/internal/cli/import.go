@@ -105,7 +105,7 @@ func parseUntyped(name string, r io.Reader) (any, error) {
 	return f.Docs()[0].Value()
 }
 
-// fetchLiteLLM reads the models, teams and keys of a running proxy and stores them in source.
+// fetchLiteLLM reads the models, teams and keys of a running LiteLLM proxy and stores them in source.
 func (a *app) fetchLiteLLM(ctx context.Context, url, key string, source *litellm.Source) error {
 	proxy, err := a.newInferenceClient(url)
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// Imported keys are stored by hash and listed under rotations until they are replaced by native keys.
+// Imported keys are stored by hash and listed by "bulkhead key rotations" until they are replaced by keys that
+// Bulkhead generated.
 func TestImportedKeysExpireAndCanBeRotated(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)

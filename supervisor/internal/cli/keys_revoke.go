@@ -94,7 +94,9 @@ func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant st
 		}
 		result, err := api.RevokeKeys(cmd.Context(), request)
 		if err != nil {
-			if i > 0 { // The error concerns one tenant, but may say that nothing was changed.
+			// The error may say that nothing was changed, which holds only for this tenant. Name the tenants that
+			// are already done.
+			if i > 0 {
 				fmt.Fprintf(a.streams.Err, "bulkhead: the keys in %s were revoked, but revoking those in %s failed.\n",
 					strings.Join(tenants[:i], ", "), strings.Join(tenants[i:], ", "))
 			}

@@ -170,7 +170,7 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "an ID cannot be used together", "key", "revoke", "key_1", "--owner", "leaver@acme.example")
 }
 
-// A suspended key cannot be rotated, because its successor would work.
+// A suspended key cannot be rotated, because the replacement key would be valid and so bypass the suspension.
 func TestKeyCanBeSuspendedAndResumed(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)

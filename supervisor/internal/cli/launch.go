@@ -61,7 +61,8 @@ func (a *app) runLaunchCheck(cmd *cobra.Command, o launchOptions) error {
 	return errors.Join(a.printFindings(findings), ctx.Err())
 }
 
-// newLaunchChecker returns a launch checker that sends its requests for model to the inference API at url.
+// newLaunchChecker returns a checker of production readiness that sends its requests for model to the inference API
+// at url.
 func (a *app) newLaunchChecker(ctx context.Context, url, model string) (*launchcheck.Checker, error) {
 	gateway, err := a.newInferenceClient(url)
 	if err != nil {

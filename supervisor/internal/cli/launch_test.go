@@ -239,7 +239,8 @@ func TestPreLaunchCheckPassesForCorrectlyConfiguredTeams(t *testing.T) {
 	if len(d.requests) != 4+4+4+1+1 {
 		t.Errorf("%d requests: %q", len(d.requests), d.requests)
 	}
-	// Each run creates new accounts, so the daily limit of the first run does not affect it.
+	// Each run of the check creates new service accounts, so a second run is not blocked by the daily limit that the
+	// first one used up.
 	if status, again, _ := s.runLaunchCheck("--team", "acme/web"); status != cli.ExitOK {
 		t.Errorf("the second run: %+v", again)
 	}
@@ -263,7 +264,7 @@ func TestLaunchCheckWorksWithoutLogAccess(t *testing.T) {
 }
 
 // If the prod environment has the setting "launch: required", it accepts no long-lived API key until the project
-// has passed the launch check.
+// has passed the launch check, the readiness test run by "bulkhead doctor --launch".
 func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 	t.Parallel()
 	s, d := startLaunchFixture(t, strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
@@ -280,7 +281,7 @@ func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
 	s.mustRun("apply", "-f", s.tempFile("more.yaml",
-		// A passed launch check stays valid when the project is changed.
+		// A passed production readiness check stays valid when the project is changed.
 		strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
 	s.mustRun(append(create, "prod")...)
 }
@@ -308,7 +309,8 @@ func TestPreLaunchCheckRequiresANonProdEnvironmentWhileProdIsOptional(t *testing
 	}
 }
 
-// expectCleanedUp checks that the launch check left no accounts, and that exactly n keys are active.
+// expectCleanedUp checks that the production readiness check left no temporary service accounts, and that exactly n
+// keys are active.
 func (d *fakeGateway) expectCleanedUp(n int) {
 	d.t.Helper()
 	living := 0
@@ -328,7 +330,8 @@ func (d *fakeGateway) expectCleanedUp(n int) {
 	}
 }
 
-// In each case one thing is wrong. The check must report it and still clean up.
+// Each case has one fault in the configuration or the gateway. The production readiness check must report it and
+// still delete its temporary objects.
 func TestLaunchCheckDetectsEachFault(t *testing.T) {
 	t.Parallel()
 	replaced := func(old, new string) string {

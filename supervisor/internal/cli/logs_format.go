@@ -15,7 +15,8 @@ import (
 // usageAccuracyLegend explains the markers that requestLogSummaryCells puts before tokens and costs.
 const usageAccuracyLegend = "~ estimated by the gateway, ! implausible provider usage was capped, <= upper bound, ? unknown"
 
-// failedAttemptsField is the JSON name of the only field of a log line that is a list.
+// failedAttemptsField is the JSON name of the only field of a log line that is a list: the request's failed upstream
+// attempts.
 const failedAttemptsField = "tried"
 
 // logFields returns the JSON names and the formatted values of all fields of a log line, in struct order.

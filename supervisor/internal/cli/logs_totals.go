@@ -61,8 +61,8 @@ type logTotal struct {
 	requests, servedRequests, inputTokens, outputTokens int64
 	cost                                                bulkhead.Total
 	currency                                            string
-	scoredRequests                                      int64   // number of requests with a score
-	scoreSum                                            float64 // sum of their scores
+	scoredRequests                                      int64   // number of requests whose log line has a score
+	scoreSum                                            float64 // sum of the scores in the log lines, for the average
 }
 
 // printLogTotals prints the totals of the requests that q selects, grouped by the dimensions in by.
@@ -120,7 +120,7 @@ func addToTotals(sums map[string]*logTotal, line *wire.LogLine, by []string) {
 	for i, name := range by {
 		if at := slices.Index(names, name); at >= 0 {
 			values[i] = cells[at]
-		} else { // The only dimension that is not a field is "hour".
+		} else { // The only --by value that is not a field of the log line is "hour".
 			values[i] = line.StartedAt[:len("2006-01-02T15")]
 		}
 	}

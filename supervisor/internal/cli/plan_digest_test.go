@@ -109,7 +109,7 @@ func (in *promptInput) Read(p []byte) (int, error) {
 	return in.text.Read(p)
 }
 
-// Keys are revoked tenant by tenant, so the plan of a later tenant can turn out to have changed after
+// Keys are revoked tenant by tenant, so the previewed list of keys in a later tenant can turn out to be stale after
 // keys were already revoked. The output must not only claim that nothing was changed.
 func TestRevocationNamesTheTenantsThatItFinishedBeforeFailing(t *testing.T) {
 	t.Parallel()

@@ -95,7 +95,8 @@ type writerFunc func([]byte)
 
 func (w writerFunc) Write(b []byte) (int, error) { w(b); return len(b), nil }
 
-// An empty result would wrongly suggest that nothing has happened.
+// A mistyped filter value must be an error, because an empty list would wrongly suggest that no such requests or
+// audit events exist.
 func TestInvalidFilterValuesAreRejected(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)

@@ -146,7 +146,8 @@ func (a *app) pricesDiffCommand() *cobra.Command {
 			for i, version := range args {
 				books[i], err = a.fetchPriceBook(cmd, version)
 				if file != "" && errors.Is(err, errNoPriceBook) {
-					books[i].Spec = &manifest.PriceBook{} // The file would be the first version.
+					// No price book is stored yet, so compare the file with an empty one.
+					books[i].Spec = &manifest.PriceBook{}
 				} else if err != nil {
 					return err
 				}

@@ -90,7 +90,8 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	}
 	s.mustFail(cli.ExitFailure, "unknown price book default@3", "prices", "show", "default@3")
 	s.mustFail(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
-	s.mustRun("delete", string(manifest.KindProvider), "main") // A price does not prevent the deletion.
+	// A provider can be deleted although a price book still has prices for it.
+	s.mustRun("delete", string(manifest.KindProvider), "main")
 
 	s.run("apply", "-f", s.tempFile("shared.yaml",
 		priceBookManifest+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
@@ -109,7 +110,7 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 
 func TestPricesImportSkipsModelsWithUnknownPrices(t *testing.T) {
 	t.Parallel()
-	s := &shell{t: t, env: map[string]string{}} // offline
+	s := &shell{t: t, env: map[string]string{}} // No server address is set, because the command must work offline.
 	list := s.tempFile("list.json", `{"sample_spec": {"litellm_provider": "one of many", "input_cost_per_token": 0},
 "gpt-5": {"litellm_provider": "openai", "input_cost_per_token": 1.25e-06, "output_cost_per_token": 1e-05},
 "gpt-6": {"litellm_provider": "openai",

@@ -108,8 +108,8 @@ func (a *app) pricesSharedCostCommand() *cobra.Command {
 	return c
 }
 
-// printRepricedUsage reprices the rows of a usage report. It omits rows that have neither a price in book nor a
-// recorded cost.
+// printRepricedUsage prints what the rows of a usage report would cost at the prices in book. It omits rows that
+// have neither a price in book nor a recorded cost.
 func (a *app) printRepricedUsage(usage output.Table, book *manifest.PriceBook, on time.Time) error {
 	schedules := map[[2]string]control.PriceSchedule{}
 	for i := range book.Prices {
@@ -151,7 +151,8 @@ func parseUsageRow(cell func(name string) string) (u bulkhead.Usage) {
 		}
 		*u.Counter(c), _ = strconv.ParseInt(cell(name), 10, 64) // The node sends only integers.
 	}
-	// input_tokens and output_tokens include the other classes, so subtract those.
+	// input_tokens and output_tokens include subcategories that are priced separately, such as cached tokens, so
+	// subtract those.
 	u.Input, u.Output = 2*u.Input-u.InputTokens(), 2*u.Output-u.OutputTokens()
 	return u
 }

@@ -15,7 +15,7 @@ import (
 type transferProgress struct {
 	app                          *app
 	transferredBytes, totalBytes int64  // totalBytes is 0 if unknown
-	isTotalEstimated             bool   // totalBytes is an estimate, so only finish draws 100 %
+	isTotalEstimated             bool   // totalBytes is an estimate, so the bar shows 100 % only when finish is called
 	displayedText                string // the text that is currently displayed
 }
 

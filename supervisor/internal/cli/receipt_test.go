@@ -164,7 +164,9 @@ func TestLaterUsageReceiptsStayProvableAfterOlderOnesAreLost(t *testing.T) {
 	}
 }
 
-// verifyWithSumDB verifies a proof as the C2SP specification describes, using only golang.org/x/mod/sumdb.
+// verifyWithSumDB verifies that a usage receipt is in the signed Merkle log, as a third party would: it follows
+// c2sp.org/tlog-proof and uses golang.org/x/mod/sumdb in place of Bulkhead's verifier. receiptJSON is the output of
+// "bulkhead receipt show".
 func verifyWithSumDB(t *testing.T, shown, key string) {
 	t.Helper()
 	var p struct {
@@ -175,7 +177,7 @@ func verifyWithSumDB(t *testing.T, shown, key string) {
 		t.Fatal(err)
 	}
 	heading, signed, _ := strings.Cut(p.Proof, "\n\n")
-	lines := strings.Split(heading, "\n") // version, extra, index, hashes
+	lines := strings.Split(heading, "\n") // format version, extra data, leaf index, then the Merkle proof's hashes
 	index, err := strconv.ParseInt(strings.TrimPrefix(lines[2], "index "), 10, 64)
 	if err != nil || lines[0] != "c2sp.org/tlog-proof@v1" {
 		t.Fatalf("%v in\n%s", err, heading)

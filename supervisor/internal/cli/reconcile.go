@@ -73,7 +73,7 @@ func (a *app) reconcileCommand() *cobra.Command {
 	return c
 }
 
-// readInvoiceFiles reads a provider's files. If since is positive, it drops the days before that time.
+// readInvoiceFiles reads a provider's invoice files. If since is positive, it drops the days before that time.
 func readInvoiceFiles(names []string, since time.Duration) ([]*invoice.File, error) {
 	var files []*invoice.File
 	lines := 0

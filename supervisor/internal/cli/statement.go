@@ -145,8 +145,8 @@ func (a *app) statementCorrectCommand() *cobra.Command {
 	return cmd
 }
 
-// printStatement verifies and prints a statement. If tenant is not empty, the statement must be for that
-// tenant and month.
+// printStatement verifies the signature of a monthly billing statement and prints it. If tenant is not empty, the
+// statement must be for that tenant and month.
 func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month string) error {
 	s, err := archive.VerifyStatement(signed, key)
 	if err != nil {

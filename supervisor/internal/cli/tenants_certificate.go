@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxCertificateBytes limits the size of a certificate of destruction.
+// maxCertificateBytes limits the size of the signed certificate which attests that a tenant's data was destroyed.
 const maxCertificateBytes = 64 << 10
 
 func (a *app) tenantCertificateCommand() *cobra.Command {

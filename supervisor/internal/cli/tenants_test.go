@@ -142,7 +142,7 @@ func TestTenantDeleteProducesACertificateOfDataDestruction(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "acme.cert")
 	s.mustRun("tenant", "certificate", "acme", "-f", file)
-	s.env = map[string]string{} // offline
+	s.env = map[string]string{} // No server address is set, because verification must work offline.
 	if out := s.mustRun("tenant", "certificate", "--verify", file, "--key", vkey); !strings.Contains(out, "the team leaves") {
 		t.Errorf("verify:\n%s", out)
 	}

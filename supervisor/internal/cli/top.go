@@ -19,10 +19,11 @@ import (
 )
 
 const (
-	topSparklineSampleCount  = 10               // number of frames in a tenant's sparkline
-	topMinWidthForAllColumns = 100              // terminal width needed to show all columns
-	topUpdatesPerRequest     = 30               // updates per API request; 30 last one minute
-	topIdleTimeout           = 30 * time.Second // a stream without a frame for this long is abandoned
+	topSparklineSampleCount  = 10  // number of request rate samples in a tenant's sparkline
+	topMinWidthForAllColumns = 100 // terminal width needed to show all columns
+	// screen updates per streaming API request, which is one minute's worth
+	topUpdatesPerRequest = 30
+	topIdleTimeout       = 30 * time.Second // a stream without an update for this long is abandoned
 )
 
 // topView holds the state of bulkhead top. Its exported fields are the JSON and YAML output.
@@ -107,7 +108,7 @@ func (t *topView) readActivityUpdates(ctx context.Context, frames int, show func
 				return fmt.Errorf("read activity: %w", err)
 			}
 			silence.Reset(topIdleTimeout)
-			if i > 0 || t.At.IsZero() { // The first frame of a stream has no rates.
+			if i > 0 || t.At.IsZero() { // Skip the first update of a reopened stream: rates need two updates.
 				t.update(ctx, api, frame)
 				show()
 			}
@@ -116,7 +117,7 @@ func (t *topView) readActivityUpdates(ctx context.Context, frames int, show func
 	})
 }
 
-// update stores frame and fetches the status of the nodes.
+// update stores frame, the latest snapshot of the tenants' usage, and fetches the status of the nodes.
 func (t *topView) update(ctx context.Context, api *client.Client, frame wire.Activity) {
 	rates := map[bulkhead.TenantID][]float64{}
 	for _, r := range frame.Tenants {

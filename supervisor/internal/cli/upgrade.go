@@ -49,7 +49,8 @@ func (a *app) upgradeCommand() *cobra.Command {
 	return c
 }
 
-// upgradeFinding is the outcome of one check. Its result is ok, note or stop.
+// upgradeFinding is the outcome of one check before an upgrade. Its result is "ok", "note" (for information) or
+// "stop" (do not upgrade).
 type upgradeFinding struct{ result, detail string }
 
 func checkUpgradeConfig(path string) upgradeFinding {

@@ -31,8 +31,9 @@ func (opts *costReportOptions) addFlags(c *cobra.Command) {
 	c.Flags().BoolVar(&opts.showBars, "plot", false, "draw a bar for the cost of each row")
 }
 
-// printCostReport prints a cost report whose first numLabels columns are labels. The table format adds totals
-// and rounds amounts; the other formats print the rows as the node returned them.
+// printCostReport prints a cost report whose first numLabels columns are the labels that it is grouped by, such as
+// the tenant. The table format adds totals and rounds amounts; the other formats print the rows as the node returned
+// them.
 func (a *app) printCostReport(opts *costReportOptions, numLabels int, t output.Table, raw []json.RawMessage) error {
 	opts.showAllColumns = a.showAllColumns
 	shown := len(t.Rows)
@@ -47,7 +48,7 @@ func (a *app) printCostReport(opts *costReportOptions, numLabels int, t output.T
 		t.Rows = t.Rows[:shown]
 		return a.print(t, raw[:shown])
 	}
-	if numLabels > 0 { // Without labels, the only row is already the total.
+	if numLabels > 0 { // If the report is not grouped, its only row is already the total.
 		sums := append(sumRows(&t, fmt.Sprintf("others (%d)", more), numLabels, t.Rows[shown:]), sumRows(&t, "total", numLabels, t.Rows)...)
 		t.Rows = append(t.Rows[:shown:shown], sums...)
 	}

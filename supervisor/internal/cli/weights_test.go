@@ -42,7 +42,8 @@ func TestWeightsUploadSkipsExistingFiles(t *testing.T) {
 		}
 		return errs
 	}
-	if errs := add(); strings.Count(errs, "] 100 %\n") != 4 { // Both files are read and then sent.
+	// Each of the two files has two progress bars: hashing and uploading.
+	if errs := add(); strings.Count(errs, "] 100 %\n") != 4 {
 		t.Errorf("progress: %q", errs)
 	}
 	if errs := add(); strings.Count(errs, "] 100 %\n") != 2 {

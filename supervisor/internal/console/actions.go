@@ -13,11 +13,12 @@ import (
 
 // formAction describes a form and how its submission is handled. Exactly one of run and buildObjects is set.
 type formAction struct {
-	Name         string // the last element of its URL path, and the name of the template with its fields
+	// Name is the last element of the form's URL path, and the name of the template that renders the form's fields.
+	Name         string
 	Title        string
-	Parent       string // name of the page that links to it, and to which the user returns
+	Parent       string // name of the page that links to the form, and to which the user returns
 	ConfirmField string // if set, the user must type the value of this field to confirm
-	ReadOnly     bool   // true if it changes nothing, so that its form needs no reason
+	ReadOnly     bool   // true if it changes nothing, so that its form asks for no reason for the audit log
 
 	// run executes the action. If resultTemplate is set, that template shows the result. Otherwise the user
 	// is redirected to Parent.
@@ -25,7 +26,7 @@ type formAction struct {
 	resultTemplate string
 
 	// buildObjects returns the manifests that the form describes. They are applied once the user has
-	// confirmed their plan.
+	// confirmed a preview of the changes.
 	buildObjects func(*pageContext) ([]manifest.Object, error)
 }
 
@@ -117,8 +118,9 @@ func notConfirmedError(name string) error {
 	return userError(http.StatusUnprocessableEntity, "Nothing was done: type %s to confirm.", name)
 }
 
-// previewOrApplyChanges applies the form's manifests if the form carries the digest of their plan and the user has typed
-// the name of the first object. Otherwise, or if the plan has changed since, it shows the current plan.
+// previewOrApplyChanges applies the form's manifests if the form carries the hash of the previewed changes and the
+// user has typed the name of the first object. Otherwise, or if the plan has changed since, it shows the current
+// plan.
 func (a formAction) previewOrApplyChanges(p *pageContext) error {
 	objects, err := a.buildObjects(p)
 	if err != nil {
@@ -151,7 +153,7 @@ func (a formAction) previewOrApplyChanges(p *pageContext) error {
 type changePreviewData struct {
 	Plan         any        // a wire.Applied as decoded JSON
 	ConfirmName  string     // the text that the user must type to confirm
-	HiddenFields url.Values // the original form, with the plan's digest
+	HiddenFields url.Values // the submitted form's fields, plus the hash of the previewed changes
 }
 
 // renderChangePreview shows the plan for objects with a form that confirms it. rejection, if not nil, is the reason why

@@ -21,12 +21,14 @@ func TestTenantLimitsChangeOnlyAfterUserConfirmsThePreview(t *testing.T) {
 	b.expect(422, b.newPostRequest(raise, "burst", "many"), "not a whole number", "555.00")
 	owner.expect(403, owner.newConfirmRequest(plan, "fraud"))
 	b.expect(200, b.newGetRequest(raise+"&confirm=fraud"))
-	b.expect(200, b.newPostRequest(raise, "confirm", "fraud"), "This is the plan") // The digest is missing.
+	// Without the hash of the previewed changes, the preview is shown again.
+	b.expect(200, b.newPostRequest(raise, "confirm", "fraud"), "This is the plan")
 	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `value="400.00"`)
 
 	b.expect(303, b.newConfirmRequest(plan, "fraud"))
-	b.expect(303, b.newConfirmRequest(plan, "fraud"))            // Submitting the form again is harmless.
-	b.expect(409, b.newPostRequest(raise, "daily_cost", "1.00")) // The form shows an old revision.
+	b.expect(303, b.newConfirmRequest(plan, "fraud")) // Submitting the form again is harmless.
+	// The form was filled from an outdated revision of the tenant.
+	b.expect(409, b.newPostRequest(raise, "daily_cost", "1.00"))
 	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `value="555.00"`)
 }
 
@@ -135,7 +137,8 @@ func TestAuditorCanVerifyAuditLogAndBillingStatement(t *testing.T) {
 	b.expect(422, b.newPostRequest("verify-statement", "note", strings.Replace(pasted, "812.34", "812.33", 1)), "is not valid")
 }
 
-// A live view must also leave only one audit record and must not wake the workers of idle tenants.
+// The console's live list of requests must also leave only one audit record and must not wake the workers of idle
+// tenants.
 func TestLiveViewStreamsMatchingRequestsUntilSignOut(t *testing.T) {
 	for user, action := range map[string]string{"owner": "logs", "admin": "follow-requests"} {
 		t.Run(user, func(t *testing.T) {

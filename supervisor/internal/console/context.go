@@ -40,10 +40,11 @@ type pageContext struct {
 	Me     wire.Whoami // the signed-in user; zero before sign-in
 	Tenant string      // the selected tenant; empty for all tenants that the user may see
 	Page   page
-	Action *formAction   // the action whose form or result is shown, if any
-	Result any           // the result of Action
-	Error  string        // message that explains why the request failed
-	Body   template.HTML // output of the previous template, for one that wraps it, such as the layout
+	Action *formAction // the action whose form or result is shown, if any
+	Result any         // the result of Action
+	Error  string      // message that explains why the request failed
+	// Body is the HTML rendered so far. An enclosing template, such as the page layout, inserts it.
+	Body template.HTML
 }
 
 func (p *pageContext) ctx() context.Context { return p.r.Context() }
@@ -245,7 +246,7 @@ func (p *pageContext) redirect(location string) error {
 }
 
 // render executes the named templates in order, each with the output of the previous one as p.Body, and sends
-// the result. It adds the layout unless the script made the request. If a template fails, nothing is sent.
+// the result. It adds the layout unless the page's JavaScript made the request. If a template fails, nothing is sent.
 func (p *pageContext) render(status int, templates ...string) error {
 	if !p.isBackgroundRequest() {
 		templates = append(templates, "layout")

@@ -53,7 +53,8 @@ func (b *fakeBrowser) postValues(page string, fields url.Values) *http.Request {
 	return r
 }
 
-// newConfirmRequest returns the request that submits the form on a plan page, with typed as its confirmation.
+// newConfirmRequest returns the request that submits the form on a page that previews changes, with typed as the
+// text that the user enters to confirm them.
 func (b *fakeBrowser) newConfirmRequest(planPage *httptest.ResponseRecorder, typed string) *http.Request {
 	b.t.Helper()
 	body := planPage.Body.String()
@@ -69,7 +70,7 @@ func (b *fakeBrowser) newConfirmRequest(planPage *httptest.ResponseRecorder, typ
 	return b.postValues(html.UnescapeString(action[1]), fields)
 }
 
-// applyPlan submits a form that has a plan, and confirms the plan by typing name.
+// applyPlan submits a form that first shows a preview of its changes, and confirms them by typing name.
 func (b *fakeBrowser) applyPlan(form *http.Request, name string) {
 	b.t.Helper()
 	b.expect(http.StatusSeeOther, b.newConfirmRequest(b.expect(http.StatusOK, form), name))

@@ -241,7 +241,7 @@ func sampleWorkerStatus(context.Context, bulkhead.TenantID) (wire.Worker, error)
 	return worker, nil
 }
 
-// servedReceipt returns the receipt of a served request of team, which is TENANT/PROJECT. variant selects the
+// servedReceipt returns the usage record of a served request of team, which is TENANT/PROJECT. variant selects the
 // model and varies the tokens and the latency. Variant 0 uses the model fast, and variant 1 the model smart.
 func (f *fixture) servedReceipt(team string, at time.Time, cents, variant int64) receipt.Receipt {
 	routes := []struct{ model, provider, upstreamModel string }{
@@ -327,7 +327,7 @@ func (f *fixture) withSampleData() *fixture {
 	return f
 }
 
-// addSampleGPUs gives the node n1 two GPUs, and binds two slices on the first.
+// addSampleGPUs gives the node n1 two GPUs, and allocates two slices (partitions) of the first GPU to tenants.
 func (f *fixture) addSampleGPUs() {
 	profiles := []gpu.Profile{
 		{ID: 0, Name: "1g.18gb", Compute: 1, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7},

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// maxLiveStreams limits the live views that one session can have open.
+	// maxLiveStreams limits the live-updating request lists that one session can have open.
 	maxLiveStreams = 6
-	// heartbeatInterval is how often a live view checks that the user's roles are unchanged.
+	// heartbeatInterval is how often a live-updating request list checks that the user's roles are unchanged.
 	heartbeatInterval = 15 * time.Second
 )
 
@@ -27,8 +27,8 @@ func (p *pageContext) UsesTenantLog() bool {
 	return p.Tenant != "" && (p.Can("logs") || usesGrant || !p.Can("list-requests"))
 }
 
-// Env returns the environment that the request log is filtered by. For power users, who may not read all
-// environments, it defaults to test.
+// Env returns the environment that the request log is filtered by. For users with the role power user, who may not
+// read all environments, it defaults to test.
 func (p *pageContext) Env() string {
 	if p.Param("env") == "" && p.Role() == access.PowerUser && p.Param("reason") == "" {
 		return "test"

@@ -8,14 +8,15 @@ import (
 
 // page describes a read-only page of the console.
 type page struct {
-	Name   string // the last element of its URL path, and the name of its template
+	Name   string // the last element of the page's URL path, and the name of its template
 	Title  string
 	Group  string // heading under which the navigation lists it; empty if it is not listed
-	Parent string // name of the listed page that leads to it, if it is not listed itself
+	Parent string // for a page that is not in the navigation, the page that links to it
 
-	operationsThatShowNavLink []string // the navigation lists it for users who may call one of these API operations
-	needsTenant               bool     // a tenant must be selected first
-	isFragment                bool     // the script loads it into another page, so it has no layout
+	// The navigation menu lists the page for users who may call one of these API operations
+	operationsThatShowNavLink []string
+	needsTenant               bool // a tenant must be selected first
+	isFragment                bool // JavaScript inserts this page into another, so it has no layout
 }
 
 // pages lists all pages in the order of the navigation.

@@ -69,7 +69,7 @@ func TestStatusPagesAreAuditedButWorkWithoutTheAuditLog(t *testing.T) {
 		f.requireNoError(err)
 	}
 
-	// The automatic refresh (nodes) and the direct API call are not recorded.
+	// The automatic refresh of the node list and the direct API call must leave no audit record.
 	readStatus()
 	for action, want := range map[string]int{"cluster-status": 2, "list-tenants": 1, "whoami": 0} {
 		if got := b.countAuditRecords(action); got != want {

@@ -40,12 +40,12 @@ type Sessions struct {
 
 // session is a signed-in browser, or a sign-in link that has not been used yet.
 type session struct {
-	user               string // issuer and subject
+	user               string // the user's identity: the token's issuer and subject
 	browserFingerprint string // the browser that the session is bound to; empty for a link
 	expiresAt          time.Time
 	lastUsed           time.Time        // guarded by Sessions.mu
 	provider           *signin.Provider // renews the token; nil if it cannot be renewed
-	liveStreamCount    atomic.Int32     // number of open live views
+	liveStreamCount    atomic.Int32     // number of open streams of live requests
 
 	mu    sync.Mutex // held while the token is renewed, because a refresh token may work only once
 	token signin.Token
@@ -102,8 +102,8 @@ type sessionLookupMode int
 
 const (
 	lookupPeek   sessionLookupMode = iota // leave the session unchanged
-	lookupTouch                           // restart its idle timeout
-	lookupRemove                          // end it
+	lookupTouch                           // restart the session's idle timeout
+	lookupRemove                          // end the session
 )
 
 // find returns the session with the given secret. It returns nil if there is none, it has expired, or it is bound

@@ -168,7 +168,7 @@ func TestSSOSignInChecksStateAndRenewsTheToken(t *testing.T) {
 	b.requireNoError(err)
 
 	callback := "callback?code=good&state=" + authURL.Query().Get("state")
-	b.expect(400, b.newGetRequest(callback)) // The attempt's cookie is missing.
+	b.expect(400, b.newGetRequest(callback)) // The cookie that was set at the start of the sign-in is missing.
 	b.cookie = started.Cookies()[0].String()
 	b.expect(400, b.newGetRequest(callback+"x"))
 	b.expect(400, b.newGetRequest(callback+"&iss=http://evil.example"))

@@ -120,7 +120,7 @@ func (p *pageContext) startSession(sess *session, next string) error {
 
 	name, rawQuery, _ := strings.Cut(next, "?")
 	query, _ := url.ParseQuery(rawQuery)
-	query.Del("reason") // Another site may have chosen it.
+	query.Del("reason") // Another site may have chosen this text, which would end up in the audit log.
 	return p.redirect(pageURL(pageOrDefault(name).Name, query))
 }
 

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// verifiedStatement is a statement whose signature and sums have been checked.
+// verifiedStatement is a monthly billing statement whose signature and sums have been checked.
 type verifiedStatement struct {
 	Statement any    // an archive.Statement as decoded JSON
-	Key       string // the key that verified it
+	Key       string // the public key that verified the statement's signature
 }
 
 // Statement returns the verified billing statement for the month in the URL parameter "month".

@@ -42,7 +42,8 @@ type handlerTransport struct {
 	handler        http.Handler
 	remoteAddr     string // the browser's address and port
 	idempotencyKey string // if not empty, replaces the key that the client generated
-	// auditStatusReads asks the API to audit status reads too, through the header wire.HeaderRecord.
+	// auditStatusReads asks the API to audit reads of the node and cluster status too, through the header
+	// wire.HeaderRecord.
 	auditStatusReads bool
 	log              *zap.Logger
 }

@@ -18,8 +18,8 @@ type environment struct {
 	team          Team
 	name          string
 	spec          manifest.Environment
-	settings      manifest.Settings // after applying policies
-	allowedModels []string          // the models that it may use, sorted
+	settings      manifest.Settings // the environment's settings as restricted by policies
+	allowedModels []string          // the models that the environment may use, sorted
 }
 
 // environmentsToCheck returns the team's prod environment, if it has one, followed by test or, failing
@@ -97,8 +97,8 @@ func (c *Checker) chooseModel(env environment, all []environment) string {
 	return cmp.Or(env.allowedModels...)
 }
 
-// checkLimitsPresent verifies that the environment has limits of its own. With only a shared limit, test
-// could use up the capacity that prod needs.
+// checkLimitsPresent verifies that the environment has limits of its own. With only a limit that all environments
+// share, test could use up the capacity that prod needs.
 func (c *Checker) checkLimitsPresent(e environment) {
 	const check = "limits present"
 	if len(e.spec.Limits.Values()) > 0 {

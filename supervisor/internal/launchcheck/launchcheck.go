@@ -92,7 +92,7 @@ type Checker struct {
 	runID string // makes the names of temporary objects unique
 
 	objects           []manifest.Object                // all objects, as they were before the run
-	activeKeys        map[bulkhead.TenantID][]wire.Key // valid keys, excluding those of launch checks
+	activeKeys        map[bulkhead.TenantID][]wire.Key // valid API keys, except the checker's temporary ones
 	isLogAccessDenied bool                             // the caller may not read the tenants' request logs
 	findings          []Finding
 }

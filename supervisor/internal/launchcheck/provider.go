@@ -25,7 +25,7 @@ type providerProbe struct {
 	name                        string
 	extraRequestJSONFields      string // JSON appended to the basic chat completion
 	expectedText                string // text that the response must contain
-	adviceIfExpectedTextMissing string // explanation if it does not
+	adviceIfExpectedTextMissing string // shown if the response lacks expectedText
 	adviceIfRejected            string // advice if the request fails; the default is from errorAdvice
 }
 
@@ -86,7 +86,8 @@ func (c *Checker) CheckProvider(ctx context.Context, tenant bulkhead.TenantID, n
 		return nil, err
 	}
 	for i := range c.findings {
-		c.findings[i].Team = string(tenant) + "/" + name // The temporary project no longer exists.
+		// Name the provider in place of the temporary project, which has been deleted.
+		c.findings[i].Team = string(tenant) + "/" + name
 	}
 	return c.findings, nil
 }

@@ -47,7 +47,7 @@ func pollUntilRecorded(ctx context.Context, attempt func() error) error {
 	}
 }
 
-// checkLogRecord verifies that the served request is in the request log exactly once, with the right
+// checkLogRecord verifies that the successful test request is in the request log exactly once, with the right
 // project, environment, account and tags.
 func (c *Checker) checkLogRecord(ctx context.Context, tr *environmentTestRun) {
 	const check = "log record"
@@ -94,7 +94,7 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *environmentTestRun) {
 	c.checkTagsLogged(tr, &line)
 }
 
-// fetchLogLines returns the log lines of the served request. If the caller may not read the tenant's log,
+// fetchLogLines returns the log lines of the successful test request. If the caller may not read the tenant's log,
 // it falls back to the platform's request metadata, which has no keys or tags.
 func (c *Checker) fetchLogLines(ctx context.Context, tr *environmentTestRun) ([]wire.LogLine, error) {
 	var lines []wire.LogLine

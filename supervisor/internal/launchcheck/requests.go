@@ -21,8 +21,8 @@ type environmentTestRun struct {
 	account          string // name of the temporary service account
 	key              wire.KeyCreated
 	model            string
-	servedResponse   Response // to the first request, which must succeed
-	rejectedResponse Response // to the second request, which must exceed the account's limit
+	servedResponse   Response // response to the first test request, which must succeed
+	rejectedResponse Response // response to the second test request, which must hit the limit
 }
 
 // checkTeam runs the checks of one team, and always removes the objects that it creates.
@@ -110,8 +110,8 @@ func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*envir
 	return nil
 }
 
-// removeCredentials revokes the keys and deletes the service accounts of the trials, even if ctx has been
-// canceled. It revokes by account, which also covers a key whose creation was interrupted.
+// removeCredentials revokes the keys and deletes the service accounts of the environments under test, even if ctx
+// has been canceled. It revokes by account, which also covers a key whose creation was interrupted.
 func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*environmentTestRun) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -140,8 +140,8 @@ func isNotFound(err error) bool {
 	return ok && p.Status == http.StatusNotFound && !p.Unrecognized
 }
 
-// sendChatCompletion sends a small chat completion with the trial's key. If there is no response, it adds a failed
-// finding for check and returns false.
+// sendChatCompletion sends a small chat completion with the temporary API key of tr. If there is no response, it
+// adds a failed finding for check and returns false.
 func (c *Checker) sendChatCompletion(ctx context.Context, tr *environmentTestRun, check, model string, tagged bool) (Response, bool) {
 	body, _ := json.Marshal(map[string]any{ // Encoding these types cannot fail.
 		"model":      model,
@@ -172,8 +172,8 @@ func (c *Checker) checkOwnerRequired(ctx context.Context, t Team) {
 	c.addPassOrFailFinding(t, "", "required tags", "a service account without an owner is rejected", problem)
 }
 
-// checkTagsRequired verifies that an untagged request is rejected, if the environment requires a tag that
-// clients set.
+// checkTagsRequired verifies that a request without attribution tags (the feature and user headers) is rejected, if
+// the environment requires a tag that clients set.
 func (c *Checker) checkTagsRequired(ctx context.Context, tr *environmentTestRun) {
 	const check = "required tags"
 	clientTags := slices.DeleteFunc(slices.Clone(tr.settings.RequiredTags), func(tag string) bool {

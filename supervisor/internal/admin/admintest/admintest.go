@@ -50,12 +50,12 @@ type Fixture struct {
 	Archive *archive.Archive
 	Alerter *alerting.Monitor
 
-	// Unreplicated, if set by a test, simulates that no other node has fetched any archive file.
+	// Unreplicated, if set by a test, simulates that no other node has a copy of the archived usage files yet.
 	Unreplicated bool
 
 	PluginDir  string // plugin binaries, named by their SHA-256
-	WeightsDir string // model files, as OWNER/SHA256
-	UsageDir   string // archives of closed months, as TENANT/SHA256
+	WeightsDir string // uploaded model weights, stored as OWNER/SHA256
+	UsageDir   string // usage archives of finalized billing months, as TENANT/SHA256
 }
 
 // New starts the API of a single-node cluster. log may be nil.
@@ -93,9 +93,10 @@ func Start(t testing.TB, log *zap.Logger, membership *Membership, configure func
 		UsageDir:      t.TempDir(),
 	}
 	cfg := admin.Config{
-		Node:      nodeID,
-		Version:   "test",
-		Log:       log.WithOptions(zap.Development()), // DPanic then fails the test.
+		Node:    nodeID,
+		Version: "test",
+		// In development mode, zap's DPanic panics and so fails the test.
+		Log:       log.WithOptions(zap.Development()),
 		Auth:      authz.Config{Token: token, TokenReadsContent: true, Recorder: f.AuditRecorder},
 		State:     admin.StateConfig{Cluster: f.Cluster, DataPlane: f.Cluster, Propagation: membership, Vault: f.Box},
 		Cluster:   admin.ClusterConfig{Membership: membership, Snapshots: membership},
@@ -119,8 +120,8 @@ func Start(t testing.TB, log *zap.Logger, membership *Membership, configure func
 	return f
 }
 
-// setUpBilling creates the fixture's billing components: the usage ledger, the archive of closed months, the
-// prover of usage receipts and the alerter.
+// setUpBilling creates the fixture's billing components: the usage ledger, the archive of finalized billing months,
+// the prover of usage receipts and the alerter.
 func (f *Fixture) setUpBilling(t testing.TB) admin.BillingConfig {
 	t.Helper()
 	signer, verifierKey := newAuditSigningKeys(t, f.Box)

@@ -22,7 +22,7 @@ import (
 // admin.DataPlane.
 type Cluster struct {
 	state   *state.State
-	signers map[bulkhead.TenantID]*receiptSigner // used only by the test's goroutine
+	signers map[bulkhead.TenantID]*receiptSigner // signers needs no lock, because only the test's goroutine uses it.
 
 	mu             sync.Mutex
 	logIndex       uint64
@@ -121,7 +121,7 @@ func (c *Cluster) SetDown(err error) {
 	c.outageErr = err
 }
 
-// AssignTenants assigns all unassigned tenants to the fixture's node, as the controller would.
+// AssignTenants assigns all unassigned tenants to the fixture's node, as the scheduler of a real cluster would.
 func (f *Fixture) AssignTenants(t testing.TB) {
 	t.Helper()
 	statetest.AssignTenants(f.Cluster.State(), func(cmd command.Command) {

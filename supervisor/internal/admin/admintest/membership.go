@@ -119,7 +119,7 @@ func (m *Membership) SetDraining(_ context.Context, _, node string, draining boo
 	return nil
 }
 
-// Transfer implements admin.Membership. The default leader is n2.
+// Transfer implements admin.Membership. If no node is named, leadership goes to n2.
 func (m *Membership) Transfer(_ context.Context, node string) (string, error) {
 	node = cmp.Or(node, "n2")
 	return node, m.recordCall("transfer %s", node)
@@ -138,13 +138,13 @@ func (m *Membership) WaitApplied(_ context.Context, index uint64) error {
 	return m.recordCall("everywhere %d", index)
 }
 
-// SaveSnapshot implements admin.Snapshots. It writes the snapshot even if it then fails.
+// SaveSnapshot implements admin.Snapshots. It writes the snapshot to w even if it returns an error afterwards.
 func (m *Membership) SaveSnapshot(_ context.Context, w io.Writer) error {
 	_, err := io.WriteString(w, fakeSnapshot)
 	return cmp.Or(m.recordCall("save"), err)
 }
 
-// DrillSnapshot implements admin.Snapshots.
+// DrillSnapshot implements admin.Snapshots. It fakes the dry run of a snapshot restore.
 func (m *Membership) DrillSnapshot(context.Context, io.Reader) (wire.SnapshotDrill, error) {
 	return wire.SnapshotDrill{}, m.recordCall("drill")
 }

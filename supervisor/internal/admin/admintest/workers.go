@@ -147,7 +147,8 @@ func serveMerkleLeaves(w io.Writer, req *http.Request, log [][]byte) error {
 	return nil
 }
 
-// serveArchiveFile writes a range of the log as an archive file. Unlike a real worker, it does not encrypt the file.
+// serveArchiveFile writes a range of a tenant's request log in the format in which old records are archived. Unlike
+// a real worker, it does not encrypt the file.
 func serveArchiveFile(w http.ResponseWriter, req *http.Request, log [][]byte, dropped int) {
 	after, count := intParam(req, "after"), intParam(req, "count")
 	if count == 0 {

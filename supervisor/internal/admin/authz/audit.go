@@ -37,8 +37,8 @@ type logDestination struct {
 	tenant bulkhead.TenantID // tenant is the tenant ID that is written into the events for this log, if any.
 }
 
-// skipsAudit reports whether the request leaves no audit event. Status reads leave one only if the
-// client asks for it, and operations that need no role never do.
+// skipsAudit reports whether the request leaves no audit event. Reads of the node or cluster status leave one only
+// if the client asks for it, and operations that need no role never do.
 func (r *request) skipsAudit() bool {
 	rule := r.caller.rule
 	needsNoRole := rule.Public || rule.AnyAuthenticated

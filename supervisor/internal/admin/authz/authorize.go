@@ -26,14 +26,15 @@ type request struct {
 
 	admitted     bool
 	allowingRole string // the role that allowed the request
-	grantID      string // the grant that allowed the request, if no role did
+	// grantID identifies the time-limited access grant that allowed the request, if none of the caller's roles did.
+	grantID string
 	// auditLogs lists the logs that record the request. It is computed once, so that the events before and after
 	// a write go to the same logs.
 	auditLogs []logDestination
 }
 
 // authorizeAndAuditStart authorizes the request and, for a write, records in the audit log that it is about to run. describeErr
-// is the error of the operation's DescribeFunc. If admit returns an error, the handler must not run.
+// is the error of the operation's DescribeFunc. If authorizeAndAuditStart returns an error, the handler must not run.
 func (r *request) authorizeAndAuditStart(ctx context.Context, describeErr error) error {
 	if err := r.rejectionError(describeErr); err != nil {
 		return r.recordRejection(ctx, err)

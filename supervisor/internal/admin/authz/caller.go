@@ -26,17 +26,18 @@ const tokenRequiredMessage = "a valid token is required: send it as Authorizatio
 // Caller is the sender of one request. Only that request's goroutine may use it.
 type Caller struct {
 	Principal access.Principal
-	// Reason is the text of the header wire.HeaderReason.
+	// Reason is the caller's justification for the request, from the header wire.HeaderReason. It is recorded in the
+	// audit log.
 	Reason string
 	// BearerToken is the credential of the request. It must never be logged or recorded.
 	BearerToken string
 
 	guard     *Guard
-	rule      access.Rule // rule of the requested operation
+	rule      access.Rule // which roles may perform the requested operation
 	address   netip.Addr
 	requestID bulkhead.RequestID
-	// forceAudit records even a status read, which is normally not audited. The header wire.HeaderRecord sets
-	// it.
+	// forceAudit records even a read of the node or cluster status, which is normally not audited. The header
+	// wire.HeaderRecord sets it.
 	forceAudit            bool
 	newValueForAuditEvent any    // newValueForAuditEvent is the "after" value of the request's audit event; see SetAuditAfter.
 	onResponseDiscarded   func() // onResponseDiscarded frees a streamed response that will not be sent; see OnDiscard.
@@ -59,7 +60,7 @@ func CallerFrom(ctx context.Context) *Caller {
 func (c *Caller) SetAuditAfter(after any) { c.newValueForAuditEvent = after }
 
 // OnDiscard registers a function that frees the resources of a streamed response. It is called if the
-// response is discarded because the read could not be recorded.
+// response is discarded because the read could not be recorded in the audit log.
 func (c *Caller) OnDiscard(release func()) { c.onResponseDiscarded = release }
 
 // CanSeeTenant reports whether the list that the caller requested may include rows of the tenant.

@@ -48,7 +48,8 @@ type Config struct {
 	// OnAuthFailure, if not nil, is called with the client's address for every invalid credential.
 	// It must not block.
 	OnAuthFailure func(addr netip.Addr)
-	// Metrics, if not nil, registers the Guard's counter.
+	// Metrics, if not nil, registers the Guard's counter of writes whose outcome could not be recorded in the audit
+	// log.
 	Metrics prometheus.Registerer
 }
 

@@ -21,7 +21,7 @@ type Resource struct {
 	NewTenants []bulkhead.TenantID
 	// Env is the affected environment, if there is only one.
 	Env string
-	// Owner is the email address of the owner if the resource is a personal key.
+	// Owner is the email address of the owner if the resource is a personal API key, which belongs to one user.
 	Owner string
 
 	// Object names the resource in audit events, as in "Tenant acme".
@@ -29,8 +29,9 @@ type Resource struct {
 	// Changed, if set, lists the changed objects and is recorded instead of Object. Each tenant's audit log
 	// names only the objects of that tenant.
 	Changed []manifest.Ref
-	// Before and After are recorded as JSON. They must not contain secrets, because audit logs are
-	// never deleted. A value that may be large can implement Summarizer.
+	// Before and After are the resource's values before and after the change. They are recorded in the audit log as
+	// JSON. They must not contain secrets, because audit logs are never deleted. A value that may be large can
+	// implement Summarizer.
 	Before, After any
 	// ForTenant, if set, returns the parts of Before and After that one tenant's audit log may show.
 	ForTenant func(bulkhead.TenantID) (before, after any)

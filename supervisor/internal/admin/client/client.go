@@ -38,7 +38,7 @@ type Config struct {
 	Addrs []string
 	// Token is the bearer token. Without one, only public operations can be called.
 	Token string
-	// Reason is recorded in the audit log with every call.
+	// Reason is the user's justification, which is recorded in the audit log with every call.
 	Reason string
 	// CAFile is a PEM file with the trusted CA certificates. If empty, the system's are used.
 	CAFile string

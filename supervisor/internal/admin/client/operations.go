@@ -61,7 +61,7 @@ func (c *Client) CreateKey(ctx context.Context, req wire.CreateKey) (wire.KeyCre
 	return sendAndDecode[wire.KeyCreated](ctx, c, post("keys").withBody(req))
 }
 
-// RotateKey creates a successor of a key with the same scopes.
+// RotateKey creates a new API key that replaces the given one and has the same permissions.
 func (c *Client) RotateKey(ctx context.Context, id string, req wire.RotateKey) (wire.KeyCreated, error) {
 	return sendAndDecode[wire.KeyCreated](ctx, c, post("keys", id, "rotate").withBody(req))
 }
@@ -157,12 +157,12 @@ func (c *Client) HoldTenant(ctx context.Context, tenant string, hold bool) (wire
 	return sendAndDecode[wire.ErasureStatus](ctx, c, post("tenants", tenant, "hold").withBody(wire.HoldTenant{Hold: hold}))
 }
 
-// Certificate returns the certificate of destruction of an erased tenant.
+// Certificate returns the signed certificate which attests that a deleted tenant's data was destroyed.
 func (c *Client) Certificate(ctx context.Context, tenant string) (wire.Certificate, error) {
 	return sendAndDecode[wire.Certificate](ctx, c, get("tenants", tenant, "certificate"))
 }
 
-// ExportTenant streams all data of a tenant to read, as an archive that is encrypted to the age key
+// ExportTenant streams all data of a tenant to the callback read, as an archive that is encrypted to the age key
 // recipient. Before that, onHeader gets the response headers; see [wire.HeaderExpectedBytes].
 func (c *Client) ExportTenant(ctx context.Context, tenant, recipient string, onHeader func(http.Header), read StreamFunc) error {
 	req := get("tenants", tenant, "export").withParam("recipient", recipient)
@@ -191,7 +191,8 @@ func (c *Client) RevokeGrant(ctx context.Context, tenant, id string) error {
 	return c.do(ctx, del("tenants", tenant, "grants", id), nil)
 }
 
-// UsageReport returns sums from the ledger. Each row is a JSON object whose columns depend on q.
+// UsageReport returns totals of requests, tokens and cost from the billing ledger. Each row is a JSON object whose
+// columns depend on q.
 func (c *Client) UsageReport(ctx context.Context, q wire.UsageQuery) ([]json.RawMessage, error) {
 	return sendAndDecode[[]json.RawMessage](ctx, c, get("usage").withQuery(q))
 }
@@ -211,12 +212,14 @@ func (c *Client) Latency(ctx context.Context, tenant string) (wire.Latency, erro
 	return sendAndDecode[wire.Latency](ctx, c, get("latency").withParam("tenant", tenant))
 }
 
-// WatchActivity streams [wire.Activity] frames to read as JSON lines.
+// WatchActivity streams periodic snapshots of the tenants' usage ([wire.Activity]) to the callback read, as JSON
+// lines.
 func (c *Client) WatchActivity(ctx context.Context, q wire.ActivityQuery, read StreamFunc) error {
 	return c.stream(ctx, get("activity").withQuery(q), read)
 }
 
-// Limits returns the limits that apply to a scope, the closest to exhaustion first.
+// Limits returns the rate limits and budgets of the tenant, project or key that q selects, the closest to exhaustion
+// first.
 func (c *Client) Limits(ctx context.Context, q wire.LimitsQuery) ([]control.LimitStatus, error) {
 	return sendAndDecode[[]control.LimitStatus](ctx, c, get("limits").withQuery(q))
 }
@@ -226,7 +229,7 @@ func (c *Client) ListPrices(ctx context.Context, q wire.PricesQuery) ([]wire.Pri
 	return sendAndDecode[[]wire.PriceBookVersion](ctx, c, get("prices").withQuery(q))
 }
 
-// Logs streams a tenant's request log to read as JSON lines of [wire.LogLine].
+// Logs streams a tenant's request log to the callback read as JSON lines of [wire.LogLine].
 func (c *Client) Logs(ctx context.Context, q wire.LogsQuery, read StreamFunc) error {
 	return c.stream(ctx, get("logs").withQuery(q), read)
 }
@@ -236,7 +239,7 @@ func (c *Client) ListRequests(ctx context.Context, q wire.RequestsQuery) (wire.R
 	return sendAndDecode[wire.Requests](ctx, c, get("requests").withQuery(q))
 }
 
-// FollowRequests streams new requests to read as JSON lines of [wire.RequestLine], until ctx is canceled.
+// FollowRequests streams new requests to the callback read as JSON lines of [wire.RequestLine], until ctx is canceled.
 func (c *Client) FollowRequests(ctx context.Context, q wire.RequestsQuery, read StreamFunc) error {
 	return c.stream(ctx, get("requests", "follow").withQuery(q), read)
 }
@@ -277,27 +280,28 @@ func (c *Client) TestAlertRule(ctx context.Context, tenant, name string) error {
 	return c.do(ctx, post("alert-rules", name, "test").withParam("tenant", tenant), nil)
 }
 
-// UsageDigest returns the daily report for a tenant's owner.
+// UsageDigest returns the daily usage report for a tenant's owner.
 func (c *Client) UsageDigest(ctx context.Context, tenant string) (wire.Digest, error) {
 	return sendAndDecode[wire.Digest](ctx, c, get("tenants", tenant, "digest"))
 }
 
-// SearchAudit streams matching audit records to read as JSON lines, newest first.
+// SearchAudit streams matching audit records to the callback read as JSON lines, newest first.
 func (c *Client) SearchAudit(ctx context.Context, q wire.AuditQuery, read StreamFunc) error {
 	return c.stream(ctx, get("audit").withQuery(q), read)
 }
 
-// VerifyAudit streams one JSON line per verified audit log to read, and then a [wire.AuditVerifySummary].
+// VerifyAudit streams one JSON line per verified audit log to the callback read, and then a [wire.AuditVerifySummary].
 func (c *Client) VerifyAudit(ctx context.Context, q wire.AuditLogQuery, read StreamFunc) error {
 	return c.stream(ctx, get("audit", "verify").withQuery(q), read)
 }
 
-// ExportAudit streams an audit log with its signed checkpoints to read.
+// ExportAudit streams an audit log with its signed checkpoints to the callback read.
 func (c *Client) ExportAudit(ctx context.Context, q wire.AuditLogQuery, read StreamFunc) error {
 	return c.stream(ctx, get("audit", "export").withQuery(q), read)
 }
 
-// AuditKey returns the public key that verifies checkpoints, exports and statements.
+// AuditKey returns the public key that verifies the signatures on audit log checkpoints, audit log exports and
+// billing statements.
 func (c *Client) AuditKey(ctx context.Context) (wire.AuditKey, error) {
 	return sendAndDecode[wire.AuditKey](ctx, c, get("audit", "key"))
 }
@@ -333,12 +337,13 @@ func (c *Client) RemoveNode(ctx context.Context, node string, acceptLoss bool) e
 	return c.do(ctx, del("cluster", "nodes", node).withParam("accept_loss", strconv.FormatBool(acceptLoss)), nil)
 }
 
-// Rekey seals every secret again with the first key in the nodes' key files.
+// Rekey completes a rotation of the cluster's master key: it re-encrypts every stored secret with the new key, which
+// is the first in each node's key file.
 func (c *Client) Rekey(ctx context.Context) (wire.Rekeyed, error) {
 	return sendAndDecode[wire.Rekeyed](ctx, c, post("cluster", "rekey"))
 }
 
-// SaveSnapshot streams a snapshot of the replicated state to read.
+// SaveSnapshot streams a snapshot of the replicated state to the callback read.
 func (c *Client) SaveSnapshot(ctx context.Context, read StreamFunc) error {
 	return c.stream(ctx, get("cluster", "snapshot"), read)
 }
@@ -361,7 +366,8 @@ func (c *Client) SaveShares(ctx context.Context, recipient string, read StreamFu
 	return c.stream(ctx, post("cluster", "shares", "escrow").withBody(wire.SaveShares{Recipient: recipient}), read)
 }
 
-// RestoreShares restores a batch of key shares that is sealed to the cluster's public key.
+// RestoreShares restores a batch of key shares (the tenants' decryption secrets) that is encrypted with the
+// cluster's public key.
 func (c *Client) RestoreShares(ctx context.Context, sealed []byte) (wire.SharesRestored, error) {
 	return sendAndDecode[wire.SharesRestored](ctx, c, put("cluster", "shares").withBody(wire.RestoreShares{Sealed: sealed}))
 }

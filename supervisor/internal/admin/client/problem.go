@@ -52,7 +52,7 @@ func (c *Client) readProblem(resp *http.Response, addr string) error {
 	if err != nil || isEmpty {
 		p.Unrecognized = true
 		p.Title = "unexpected response " + resp.Status + "; is this the admin port?"
-		if bytes.Contains(raw, []byte("HTTP request to an HTTPS server")) { // the text of net/http
+		if bytes.Contains(raw, []byte("HTTP request to an HTTPS server")) { // the error text of Go's HTTPS server
 			p.Title = "the port requires TLS: use https://"
 		}
 	}

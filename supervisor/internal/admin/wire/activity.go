@@ -14,7 +14,7 @@ type Activity struct {
 	More    int              `json:"more" doc:"Number of tenants that were omitted."`
 }
 
-// TenantActivity is a tenant's committed usage for the current day in its time zone.
+// TenantActivity is a tenant's recorded usage for the current day in its time zone.
 type TenantActivity struct {
 	Tenant       bulkhead.TenantID    `json:"tenant"`
 	Suspended    bool                 `json:"suspended"`

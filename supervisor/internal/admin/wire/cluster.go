@@ -71,7 +71,7 @@ type NodeStatus struct {
 	DiskFull      bool    `json:"disk_full" doc:"Whether its disk is almost full, so that its tenants move to other nodes."`
 
 	// Missing lists the data that the node should hold but has lost, damaged or not yet received.
-	// JournalItem and the functions after it return the names of the entries.
+	// Functions such as JournalItem and PluginItem build the names of the entries.
 	Missing      []string `json:"missing,omitempty" doc:"Entries are journal/TENANT, share/TENANT (a key share), plugin/SHA256, usage/TENANT/MONTH, receipts/TENANT/FIRST or audit/SHA256. A single * means too many to list, or no report yet."`
 	Cooldown     []string `json:"cooldown,omitempty" doc:"Targets that requests try last because they failed recently, as TENANT/PROVIDER/MODEL."`
 	StateDiffers []string `json:"state_differs,omitempty" doc:"Sections of the replicated state that differ from the leader's. Any entry indicates a bug or corruption."`
@@ -91,18 +91,18 @@ func PluginItem(sha256 string) string { return "plugin/" + sha256 }
 // AuditFileItem returns the entry of NodeStatus.Missing for a file of archived audit records.
 func AuditFileItem(sha256 string) string { return "audit/" + sha256 }
 
-// UsageItem returns the entry of NodeStatus.Missing for the usage archive of a closed month.
+// UsageItem returns the entry of NodeStatus.Missing for the usage archive of a finalized billing month.
 func UsageItem(tenant bulkhead.TenantID, month string) string {
 	return path.Join("usage", string(tenant), month)
 }
 
-// ReceiptsItem returns the entry of NodeStatus.Missing for the receipt archive that starts at the
-// sequence number first.
+// ReceiptsItem returns the entry of NodeStatus.Missing (the data that a node lacks) for the archive file of usage
+// records that starts at the sequence number first.
 func ReceiptsItem(tenant bulkhead.TenantID, first uint64) string {
 	return path.Join("receipts", string(tenant), strconv.FormatUint(first, 10))
 }
 
-// WeightsItem returns the entry of NodeStatus.Missing for the files of a Weights object.
+// WeightsItem returns the entry of NodeStatus.Missing (the data that a node lacks) for the files of a model's weights.
 func WeightsItem(tenant bulkhead.TenantID, name string) string {
 	return path.Join("weights", string(tenant), name)
 }
@@ -188,7 +188,7 @@ type SnapshotDrill struct {
 	PlanDigest    string              `json:"plan_digest,omitempty" doc:"Identifies the snapshot and the current objects and keys. Pass it to the restore."`
 }
 
-// Rekeyed reports how many secrets were sealed with the new cluster key.
+// Rekeyed reports how many secrets were re-encrypted with the cluster's new master key.
 type Rekeyed struct {
 	Secrets int `json:"secrets"`
 }

@@ -49,7 +49,7 @@ type KeyCreated struct {
 	KeyExpiresAt time.Time      `json:"key_expires_at,omitzero"`
 }
 
-// RotateKey requests a successor of a key, with the same scopes.
+// RotateKey requests a new API key that replaces an existing one and has the same permissions.
 type RotateKey struct {
 	OverlapSeconds *int64 `json:"overlap_seconds,omitempty" minimum:"0" maximum:"7776000" doc:"How long the old key stays valid. 0 invalidates it immediately. Default: 24 hours."`
 	WrapSeconds    int64  `json:"wrap_seconds,omitempty" minimum:"60" maximum:"604800" doc:"Return a one-time link with this lifetime instead of the key itself."`
@@ -129,7 +129,7 @@ type Rotation struct {
 	RequestsSince  int64             `json:"requests_since" doc:"Requests with the old key since the start of the day of the rotation. 0 unless in_use is true."`
 }
 
-// Rotations is a list of rotations, ordered by the expiry of the old key. Keys without
+// Rotations is a list of API key rotations that are in progress, ordered by the expiry of the old key. Keys without
 // an expiry come last.
 type Rotations struct {
 	Rotations []Rotation `json:"rotations"`

@@ -37,7 +37,8 @@ type UsageQuery struct {
 	Compare bool   `query:"compare" json:"compare,omitempty" doc:"Add the owner of each row and its cost in the previous period. That is the previous day, week or month if rows are grouped by it, and otherwise the same number of days or whole months."`
 }
 
-// LimitsQuery selects the scope whose limits are listed.
+// LimitsQuery selects the tenant, project, environment, service account or key whose rate limits and budgets are
+// listed.
 type LimitsQuery struct {
 	Tenant  string `query:"tenant" required:"true" maxLength:"63"`
 	Project string `query:"project" maxLength:"63"`
@@ -52,8 +53,8 @@ type PricesQuery struct {
 	Version string `query:"version" json:"version,omitempty" maxLength:"256" doc:"Only this version (NAME@NUMBER, as in receipts), with its prices. NAME alone selects the newest version."`
 }
 
-// ActivityQuery configures a stream of [Activity] frames. A stream lasts at most a minute, so that
-// the caller is authorized and audited again at least that often.
+// ActivityQuery configures a stream of periodic usage updates; see [Activity]. A stream lasts at most a minute, so
+// that the caller is authorized and audited again at least that often.
 type ActivityQuery struct {
 	Tenant string `query:"tenant" maxLength:"63"`
 	Rows   int    `query:"rows" default:"20" minimum:"1" maximum:"100" doc:"Maximum number of tenants in a frame."`

@@ -11,12 +11,13 @@ type RestoreShares struct {
 	Sealed []byte `json:"sealed" doc:"The batch, sealed to the cluster's sealing key."`
 }
 
-// SharesRestored contains the result for each key share of a batch.
+// SharesRestored contains the result for each key share (a tenant's decryption secret) in a batch that was restored
+// from a backup.
 type SharesRestored struct {
 	Shares []RestoredShare `json:"shares"`
 }
 
-// RestoredShare is the result of restoring one key share.
+// RestoredShare is the result of restoring one key share (a tenant's decryption secret) from a backup.
 type RestoredShare struct {
 	Tenant string `json:"tenant"`
 	ID     string `json:"id" doc:"SHA-256 of the share."`

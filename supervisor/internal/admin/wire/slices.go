@@ -27,7 +27,7 @@ type GPUHardware struct {
 	Free []FreeSlices `json:"free"`
 }
 
-// FreeSlices is one way to use the unallocated capacity of a GPU.
+// FreeSlices says how many more slices (partitions) of one size would fit into the unallocated capacity of a GPU.
 type FreeSlices struct {
 	Profile string `json:"profile" doc:"MIG profile, or whole for the unpartitioned GPU."`
 	Count   int    `json:"count" doc:"Number of slices that still fit if no slice of another profile is allocated."`

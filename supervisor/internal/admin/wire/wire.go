@@ -27,8 +27,8 @@ const (
 	// HeaderIdempotencyKey identifies a write. Repeating a write with the same value has no further
 	// effect.
 	HeaderIdempotencyKey = "Idempotency-Key"
-	// HeaderRecord, if "true", requests an audit record for a status read that normally leaves none.
-	// The read still succeeds if the record cannot be written.
+	// HeaderRecord, if "true", requests an audit record for a read of the node or cluster status, which normally
+	// leaves none. The read still succeeds if the record cannot be written.
 	HeaderRecord = "X-Bulkhead-Record"
 )
 
@@ -61,7 +61,7 @@ type TenantState struct {
 	Suspended bool              `json:"suspended"`
 }
 
-// SealingKey is the public key that credentials are sealed to.
+// SealingKey is the public key with which clients encrypt provider credentials before sending them.
 type SealingKey struct {
 	PublicKey []byte `json:"public_key"`
 }
@@ -132,7 +132,7 @@ type LogLine struct {
 	Clamped          int64          `json:"clamped" doc:"Maximum output tokens that the gateway imposed, or 0 if it imposed none."`
 	SettledAt        string         `json:"settled_at" format:"date-time"`
 	Day              string         `json:"day" doc:"Billing day in the tenant's time zone."`
-	// Usage maps usage classes, named as in price books, to their counts.
+	// Usage maps the billable kinds of usage, such as "input" and "output" tokens, to their counts.
 	Usage        map[string]int64 `json:"usage,omitempty" doc:"Usage reported by the provider, in disjoint classes that each have a price."`
 	Found        string           `json:"found,omitempty" doc:"Values that masking detected in the request and, if enabled, in the response, as space-separated DETECTOR:COUNT."`
 	Instructions string           `json:"instructions,omitempty" doc:"Space-separated NAME@VERSION of the Instructions and policies whose text was sent to the model. A policy's version is a prefix of the SHA-256 of its text."`

@@ -20,27 +20,32 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// Source holds a proxy's configuration and API responses as untyped JSON values. All parts are optional.
+// Source holds a LiteLLM proxy's configuration and API responses as untyped JSON values. All parts are optional.
 type Source struct {
 	Config any   // config.yaml
 	Models []any // from GET /model/info
 	Teams  []any // from GET /team/list
-	Keys   []any // from GET /key/list, with full objects
+	Keys   []any // API keys with all their fields, from LiteLLM's GET /key/list
 }
 
-// Target holds the settings for the generated objects.
+// Target holds the settings, such as the tenant, for the Bulkhead objects that Convert generates from a LiteLLM
+// configuration.
 type Target struct {
-	Tenant     bulkhead.TenantID
-	Owner      string              // email address of the owner of the tenant and its service accounts
-	CostCenter string              // if not empty, the tenant is generated too
-	Getenv     func(string) string // resolves os.environ/ references other than secrets
-	Now        time.Time           // keys that have expired by this time are skipped
+	Tenant bulkhead.TenantID
+	Owner  string // email address of the owner of the tenant and its service accounts
+	// CostCenter is the accounting code to which the tenant's usage is billed. If it is set, Convert also outputs a
+	// Tenant object, which needs that code. If it is empty, the tenant must already exist.
+	CostCenter string
+	// Getenv reads the environment variables that the LiteLLM configuration refers to as "os.environ/NAME". It is
+	// not called for secrets.
+	Getenv func(string) string
+	Now    time.Time // keys that have expired by this time are skipped
 }
 
 // Result is the output of Convert.
 type Result struct {
-	Objects []manifest.Object // sorted
-	Keys    []wire.CreateKey  // imports of the existing keys, by hash
+	Objects []manifest.Object // the generated Bulkhead objects, sorted
+	Keys    []wire.CreateKey  // requests that import LiteLLM's API keys by their hashes
 	Notes   []string          // Notes holds sorted remarks for the user about the conversion; see MissingPrefix.
 }
 
@@ -61,7 +66,7 @@ type conversion struct {
 	objects                     []manifest.Object
 }
 
-// Convert converts a proxy's configuration to manifests and key imports.
+// Convert converts a LiteLLM proxy's configuration to Bulkhead manifests and to requests that import its API keys.
 func Convert(s Source, to Target) Result {
 	config := asMap(s.Config)
 	c := &conversion{
@@ -77,7 +82,9 @@ func Convert(s Source, to Target) Result {
 		c.addDeployment(asMap(m))
 	}
 	for _, m := range s.Models {
-		if s.Config == nil || asMap(asMap(m)["model_info"])["db_model"] == true { // Other models repeat the entries of config.yaml.
+		// Add only models from LiteLLM's database; its API also lists those of config.yaml, which would be
+		// duplicates.
+		if s.Config == nil || asMap(asMap(m)["model_info"])["db_model"] == true {
 			c.addDeployment(asMap(m))
 		}
 	}

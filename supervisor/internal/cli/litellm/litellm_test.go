@@ -17,7 +17,8 @@ import (
 
 var updateGolden = flag.Bool("update", false, "write the golden files")
 
-// The conversion of each sample must also be deterministic, contain no secret, and pass validation.
+// The conversion of each sample LiteLLM configuration must match its golden file, and also be deterministic, contain
+// no secret, and pass validation.
 func TestConvertedLiteLLMConfigsMatchGoldenFiles(t *testing.T) {
 	names, err := filepath.Glob("testdata/*.golden")
 	if err != nil || len(names) < 8 {

@@ -15,7 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// addDeployment converts an entry of model_list to a target of the route with the entry's model name.
+// addDeployment converts an entry of LiteLLM's model_list to an upstream target, and adds it to the Bulkhead route
+// that has the entry's model name.
 func (c *conversion) addDeployment(m map[string]any) {
 	name := asString(m["model_name"])
 	params := c.resolveParams(asMap(m["litellm_params"]))
@@ -77,7 +78,7 @@ func (c *conversion) addDeployment(m map[string]any) {
 // space keeps it distinct from LiteLLM's fields.
 const missingEnvVarMapKey = " unset"
 
-// resolveParams returns a deployment's parameters merged with those of its named credential, and with
+// resolveParams returns a LiteLLM deployment's parameters merged with those of its named credential, and with
 // environment variables expanded. References to secrets are not expanded.
 func (c *conversion) resolveParams(params map[string]any) map[string]any {
 	out := map[string]any{}
@@ -101,7 +102,8 @@ func (c *conversion) resolveParams(params map[string]any) map[string]any {
 	return out
 }
 
-// providerSpec returns the Provider for a deployment, or the reason why there is none.
+// providerSpec returns the Bulkhead Provider for a LiteLLM deployment (an entry of model_list), or the reason why it
+// cannot be converted.
 func providerSpec(preset string, params map[string]any) (p manifest.Provider, problem string) {
 	region := cmp.Or(asString(params["vertex_location"]), asString(params["aws_region_name"]))
 	p = manifest.Provider{Preset: preset, BaseURL: strings.TrimRight(asString(params["api_base"]), "/")}

@@ -57,7 +57,7 @@ type priceTable map[priceCondition]map[string]*big.Rat
 // Prices converts LiteLLM's description of a model to prices. The description may come from its published
 // price list, a configuration file or a proxy's API. Prices returns nil if it has no prices at all, and
 // never treats a missing price as 0. A field that might be a price but cannot be interpreted causes an
-// *UnknownPriceError, unless ignored returns true for it.
+// *UnknownPriceError, unless the callback ignored returns true for the field.
 func Prices(provider, model string, described map[string]any, ignored func(field string) bool) ([]manifest.Price, error) {
 	s := priceTable{}
 	for _, name := range slices.Sorted(maps.Keys(described)) {
@@ -140,7 +140,8 @@ func (s priceTable) prices(provider, model string) (out []manifest.Price, err er
 				price[c.Name()] = strings.TrimRight(strings.TrimRight(text, "0"), ".")
 			}
 			if price["input"] == nil && price["output"] == nil && hasUnits {
-				price["input"], price["output"] = "0", "0" // The model is charged by units only.
+				// The model is charged per unit, such as per image, and not per token.
+				price["input"], price["output"] = "0", "0"
 			}
 			if price["input"] == nil || price["output"] == nil {
 				return nil, &UnknownPriceError{"input or output", "has no price"}

@@ -34,8 +34,8 @@ const sampleModelJSON = `{"litellm_provider": "openai", "mode": "chat", "max_tok
 	"input_cost_per_token_above_272k_tokens": 4e-06, "cache_read_input_token_cost_above_272k_tokens": 4e-07,
 	"input_cost_per_token_flex": 1e-06, "output_cost_per_token_flex": 5e-06, "cache_read_input_token_cost_flex": 1e-07}`
 
-// An omitted combination of tier and prompt size gets the higher of the two prices. A field that might be a
-// price is never ignored.
+// If LiteLLM has a price for a service tier and one for long prompts, but none for both together, the higher of the
+// two applies. A field that might be a price is never ignored.
 func TestPricesCoverTiersAndRejectUnknownFields(t *testing.T) {
 	read := func(text string) ([]manifest.Price, error) {
 		var described map[string]any

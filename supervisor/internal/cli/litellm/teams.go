@@ -87,7 +87,7 @@ func (c *conversion) addFallback(name, other string, own map[string][]manifest.T
 func (c *conversion) addTeams(teams, keys []any) (out []wire.CreateKey) {
 	projects := map[string]string{}
 	taken := map[string]bool{}
-	allowed := map[string][]string{} // models by project name
+	allowed := map[string][]string{} // the models that each project may use, by project name
 	for _, v := range append([]any{map[string]any{"team_alias": "main"}}, teams...) {
 		t := mergeSharedBudget(v)
 		id := asString(t["team_id"])
@@ -114,7 +114,8 @@ func (c *conversion) addTeams(teams, keys []any) (out []wire.CreateKey) {
 	return out
 }
 
-// mergeSharedBudget returns a team or key with the limits of its shared budget merged in.
+// mergeSharedBudget returns a LiteLLM team or key with the limits of the separate budget object that it refers to
+// merged in.
 func mergeSharedBudget(v any) map[string]any {
 	out := maps.Clone(asMap(v))
 	for field, limit := range asMap(out["litellm_budget_table"]) {
@@ -189,7 +190,7 @@ func (c *conversion) noteUnknownFields(subject string, entry map[string]any) {
 // of its models was converted.
 func (c *conversion) allowedModels(subject string, entry map[string]any) (out []string, ok bool) {
 	for _, m := range asList(entry["models"]) {
-		if strings.HasPrefix(asString(m), "all-") { // all-proxy-models, all-team-models
+		if strings.HasPrefix(asString(m), "all-") { // LiteLLM's wildcards "all-proxy-models" and "all-team-models"
 			return nil, true
 		}
 		if c.routes[asString(m)] != nil {

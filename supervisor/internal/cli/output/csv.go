@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// WriteCSV writes the table as CSV with a header row. See NewCSVWriter for excel.
+// WriteCSV writes the table as CSV with a header row. If excel is true, the output starts with the byte order mark
+// that Excel needs to detect UTF-8.
 func (t *Table) WriteCSV(w io.Writer, excel bool) error {
 	out := NewCSVWriter(w, excel, t.Columns)
 	for _, row := range t.Rows {

@@ -115,7 +115,7 @@ func (t *Table) Wrap(keep ...string) Table {
 }
 
 // wrapWidths returns the width of each column for Wrap. It repeatedly narrows the column with the
-// most slack, until the table fits or every column is as narrow as its longest word.
+// most width to spare beyond its longest word, until the table fits or every column is as narrow as its longest word.
 func (t *Table) wrapWidths(keep []string) []int {
 	widths := make([]int, len(t.Columns))
 	minWidths := make([]int, len(t.Columns))

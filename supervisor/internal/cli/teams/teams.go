@@ -19,7 +19,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// columns lists the table's columns. Only team is required; project defaults to "main".
+// columns lists the columns of the CSV table of teams. Only team is required; project defaults to "main".
 var columns = []string{"team", "project", "owner", "service", "budget", "cost_center", "tier", "environments"}
 
 // columnAliases maps alternative column names to the names in columns.
@@ -29,7 +29,7 @@ var columnAliases = map[string]string{"tenant": "team", "service_account": "serv
 // defaultRPMAndConcurrencyByTier holds the requests per minute and the concurrency of a new team, by tier.
 var defaultRPMAndConcurrencyByTier = map[string][2]int64{"": {600, 32}, "standard": {600, 32}, "dedicated": {3000, 128}}
 
-// tableReader accumulates the objects that the rows describe.
+// tableReader accumulates the tenants, projects and service accounts that the rows of the teams CSV describe.
 type tableReader struct {
 	objects       map[manifest.Ref]manifest.Object // the existing objects, as changed by the rows so far
 	budgetsByTeam map[string]string                // the budget cell of each team in the rows so far
