@@ -171,11 +171,12 @@ func (adm *Admission) writeAttemptRecord(kind journal.Kind) error {
 		fallback.Status = statusAttemptAwaitsReplication
 	}
 
-	p, err := adm.accountant.journal.AppendWithDetails(adm.currentAttempt.Details.Encode(), kind, level, func(dst []byte, seq uint64) []byte {
-		fallback.Seq = seq
-		adm.accountant.unfinishedAttempts.add(adm.reservation.ID, seq)
-		return appendIntent(dst, intent{reservationID: adm.reservation.ID, tokens: tokens, cost: cost}, &fallback)
-	})
+	p, err := adm.accountant.journal.AppendWithDetails(adm.currentAttempt.Details.Encode(), kind, level,
+		func(dst []byte, seq uint64) []byte {
+			fallback.Seq = seq
+			adm.accountant.unfinishedAttempts.add(adm.reservation.ID, seq)
+			return appendIntent(dst, intent{reservationID: adm.reservation.ID, tokens: tokens, cost: cost}, &fallback)
+		})
 	adm.pendingAttemptRecord = p
 	return adm.accountant.signalIfJournalFailed(err)
 }

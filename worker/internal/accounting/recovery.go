@@ -42,7 +42,10 @@ type unfinishedRequests struct {
 }
 
 func newUnfinishedRequests() *unfinishedRequests {
-	return &unfinishedRequests{attemptsWithoutReceipt: map[attemptID]*unfinishedAttempt{}, awaitingRetryByRequestID: map[string]*unfinishedAttempt{}}
+	return &unfinishedRequests{
+		attemptsWithoutReceipt:   map[attemptID]*unfinishedAttempt{},
+		awaitingRetryByRequestID: map[string]*unfinishedAttempt{},
+	}
 }
 
 // Begin recovers from the journal and starts the epoch e, in which this process is the journal's only writer. It
@@ -183,7 +186,11 @@ func (a *Accountant) replayIntent(r journal.Record, updateLimits bool, found *un
 		return fmt.Errorf("record %d: %w", r.Seq, err)
 	}
 
-	found.attemptsWithoutReceipt[attemptIDOf(&fallback)] = &unfinishedAttempt{reservationID: in.reservationID, receipt: fallback, details: bytes.Clone(r.Details)}
+	found.attemptsWithoutReceipt[attemptIDOf(&fallback)] = &unfinishedAttempt{
+		reservationID: in.reservationID,
+		receipt:       fallback,
+		details:       bytes.Clone(r.Details),
+	}
 	delete(found.awaitingRetryByRequestID, string(fallback.Request))
 	a.epochs.markAccounted(fallback.Epoch, fallback.Seq)
 	if updateLimits {

@@ -64,7 +64,8 @@ func (a *Accountant) CheckResend(id bulkhead.RequestID, intentsReplicated bool) 
 	recent.mu.Lock()
 	defer recent.mu.Unlock()
 
-	maybeOnOtherNode := recent.onlyServingNodeSinceMillis > 0 && id.Time().Before(time.UnixMilli(recent.onlyServingNodeSinceMillis).Add(maxClockSkew))
+	maybeOnOtherNode := recent.onlyServingNodeSinceMillis > 0 &&
+		id.Time().Before(time.UnixMilli(recent.onlyServingNodeSinceMillis).Add(maxClockSkew))
 	if maybeOnOtherNode && !intentsReplicated {
 		return &alreadySettledError{errMayHaveExecuted.WithCause(errors.New("the tenant has moved, and its intents were not replicated"))}
 	}

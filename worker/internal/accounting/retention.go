@@ -119,7 +119,8 @@ type expiredSegmentRange struct {
 // lastExpiredSeq returns the last record of the segments that expireSegments has marked. It returns 0 if the
 // retention periods have changed since, or if recovery or the ledger still needs those segments.
 func (a *Accountant) lastExpiredSeq() uint64 {
-	if e := a.expiredSegments.Load(); e != nil && e.retention == a.retention.Load() && e.lastSeq <= a.checkpointer.lastDeletableJournalSeq() {
+	if e := a.expiredSegments.Load(); e != nil && e.retention == a.retention.Load() &&
+		e.lastSeq <= a.checkpointer.lastDeletableJournalSeq() {
 		return e.lastSeq
 	}
 	return 0

@@ -57,7 +57,8 @@ func (a *Accountant) RecordSliceUsage(
 }
 
 // appendGPUSliceUsageReceipts appends receipts, based on template, for the part of usage that is not charged yet.
-func (a *Accountant) appendGPUSliceUsageReceipts(usage control.SliceUsage, template receipt.Receipt, split func(millis int64) []SliceShare) error {
+func (a *Accountant) appendGPUSliceUsageReceipts(usage control.SliceUsage, template receipt.Receipt,
+	split func(millis int64) []SliceShare) error {
 	sequence, n, err := usage.ParseID()
 	if err != nil {
 		return err

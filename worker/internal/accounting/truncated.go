@@ -87,7 +87,8 @@ func (a *Accountant) recoverLostIntent(r journal.Record, found *unfinishedReques
 	switch {
 	case open != nil:
 		in.reservationID, fallback.Final = open.reservationID, open.receipt.Final
-	case r.Kind == journal.KindExtend || fallback.Status == statusAttemptAwaitsReplication || a.epochs.isAccounted(fallback.Epoch, fallback.Seq):
+	case r.Kind == journal.KindExtend || fallback.Status == statusAttemptAwaitsReplication ||
+		a.epochs.isAccounted(fallback.Epoch, fallback.Seq):
 		return nil
 	case previous != nil: // the request's next attempt takes over the tokens reserved for the previous one
 		in.reservationID = previous.reservationID

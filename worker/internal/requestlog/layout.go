@@ -119,7 +119,8 @@ func (k *blockKey) decode(b []byte) error {
 
 // mayContain reports whether the block can contain receipts of the request with the given ID.
 func (k *blockKey) mayContain(id [requestIDLen]byte) bool {
-	return bytes.Compare(k.oldestArrival[:], id[:arrivalTimestampLen]) <= 0 && bytes.Compare(id[:arrivalTimestampLen], k.newestArrival[:]) <= 0
+	return bytes.Compare(k.oldestArrival[:], id[:arrivalTimestampLen]) <= 0 &&
+		bytes.Compare(id[:arrivalTimestampLen], k.newestArrival[:]) <= 0
 }
 
 // receiptBlock collects receipts until it is written to the database.

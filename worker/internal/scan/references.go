@@ -42,7 +42,7 @@ func (s *scanner) detectStoredObjectReference(key []byte) {
 	case "encrypted_content":
 		s.currentPromptItem.isEncrypted, s.currentPromptItem.hasContent = true, true
 	case "type", "role", "status", "summary", "revised_prompt":
-		// The keys of the previous case are metadata, not content. That includes the revised prompt of a generated
+		// These keys are metadata, not content. That includes the revised prompt of a generated
 		// image, whose content is the image itself.
 	default:
 		s.currentPromptItem.hasContent = true
