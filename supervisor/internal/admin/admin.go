@@ -37,11 +37,11 @@ func New(cfg Config) (*API, error) {
 		cfg.Log = zap.NewNop()
 	}
 
-	common := &base{cluster: cfg.State.Cluster, dataPlane: cfg.State.DataPlane, propagation: cfg.State.Propagation, log: cfg.Log}
+	common := &handlerBase{cluster: cfg.State.Cluster, dataPlane: cfg.State.DataPlane, propagation: cfg.State.Propagation, log: cfg.Log}
 	guard, err := authz.NewGuard(cfg.Auth, authz.Node{
 		ID:   cfg.Node,
 		Log:  cfg.Log,
-		View: common.view,
+		View: common.stateSnapshot,
 		NoLeaderMessage: func(ctx context.Context) string {
 			status, err := cfg.Cluster.Membership.Status(ctx)
 			if err != nil {
@@ -65,35 +65,35 @@ func New(cfg Config) (*API, error) {
 
 // registerHandlers builds each group of handlers from the dependencies that it uses, and registers
 // its operations.
-func (a *API) registerHandlers(cfg *Config, common *base) {
+func (a *API) registerHandlers(cfg *Config, common *handlerBase) {
 	membership := cfg.Cluster.Membership
 	workers := cfg.Workloads.Workers
 	usage := cfg.Billing.Usage
 
 	groups := []interface{ register(*API) }{
 		&sessionHandlers{signIn: cfg.Sessions.SignIn, newConsoleLink: cfg.Sessions.NewConsoleLink},
-		&objectHandlers{base: common, vault: cfg.State.Vault},
-		&keyHandlers{base: common, usage: usage},
-		&unusedResourceHandlers{base: common},
-		&grantHandlers{base: common},
-		&tenantHandlers{base: common, membership: membership, workerStatus: cfg.Workloads.WorkerStatus},
-		&erasureHandlers{base: common, exporter: cfg.Workloads.Exporter},
-		&usageHandlers{base: common, usage: usage, workers: workers},
-		&requestLogHandlers{base: common, workers: workers, flushLedger: cfg.Billing.FlushLedger},
+		&objectHandlers{handlerBase: common, vault: cfg.State.Vault},
+		&keyHandlers{handlerBase: common, usage: usage},
+		&unusedResourceHandlers{handlerBase: common},
+		&grantHandlers{handlerBase: common},
+		&tenantHandlers{handlerBase: common, membership: membership, workerStatus: cfg.Workloads.WorkerStatus},
+		&erasureHandlers{handlerBase: common, exporter: cfg.Workloads.Exporter},
+		&usageHandlers{handlerBase: common, usage: usage, workers: workers},
+		&requestLogHandlers{handlerBase: common, workers: workers, flushLedger: cfg.Billing.FlushLedger},
 		&billingHandlers{
-			base:          common,
+			handlerBase:   common,
 			usage:         usage,
 			statements:    cfg.Billing.Statements,
 			receiptProver: cfg.Billing.Receipts,
 			workers:       workers,
 		},
-		&alertHandlers{base: common, alerter: cfg.Billing.Alerter},
-		&auditHandlers{base: common, store: cfg.AuditStore},
-		&clusterHandlers{base: common, membership: membership, nodeID: cfg.Node, version: cfg.Version},
-		&backupHandlers{base: common, snapshots: cfg.Cluster.Snapshots, shares: cfg.Cluster.Shares, rekey: cfg.Cluster.Rekey},
-		&pluginHandlers{base: common, store: cfg.Uploads.Plugins, checkPlugin: cfg.Uploads.CheckPlugin},
-		&gpuSliceHandlers{base: common, membership: membership},
-		&modelHandlers{base: common, models: cfg.Workloads.Models, weightStore: cfg.Uploads.Weights},
+		&alertHandlers{handlerBase: common, alerter: cfg.Billing.Alerter},
+		&auditHandlers{handlerBase: common, store: cfg.AuditStore},
+		&clusterHandlers{handlerBase: common, membership: membership, nodeID: cfg.Node, version: cfg.Version},
+		&backupHandlers{handlerBase: common, snapshots: cfg.Cluster.Snapshots, tenantKeyShares: cfg.Cluster.Shares, reencryptSecrets: cfg.Cluster.Rekey},
+		&pluginHandlers{handlerBase: common, store: cfg.Uploads.Plugins, checkPlugin: cfg.Uploads.CheckPlugin},
+		&gpuSliceHandlers{handlerBase: common, membership: membership},
+		&modelHandlers{handlerBase: common, models: cfg.Workloads.Models, weightStore: cfg.Uploads.Weights},
 	}
 	for _, group := range groups {
 		group.register(a)
@@ -146,7 +146,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	switch {
 	case !strings.HasPrefix(r.URL.Path, basePath+"/"):
-		problem.Write(w, http.StatusNotFound, noSuchRoute)
+		problem.Write(w, http.StatusNotFound, noSuchRouteMessage)
 	case pattern == "":
 		writeUnmatchedRoute(w, r, handler)
 	default:
@@ -154,8 +154,8 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// noSuchRoute is the detail of the 404 response for a path that no operation has.
-const noSuchRoute = "there is no such route"
+// noSuchRouteMessage is the detail of the 404 response for a path that no operation has.
+const noSuchRouteMessage = "there is no such route"
 
 // writeUnmatchedRoute responds with 404 or 405 as a problem document. It runs fallback, the ServeMux's own
 // plain-text error handler, to find out which of the two applies.
@@ -163,7 +163,7 @@ func writeUnmatchedRoute(w http.ResponseWriter, r *http.Request, fallback http.H
 	recorder := &headerRecorder{header: http.Header{}}
 	fallback.ServeHTTP(recorder, r)
 	if recorder.status != http.StatusMethodNotAllowed {
-		problem.Write(w, http.StatusNotFound, noSuchRoute)
+		problem.Write(w, http.StatusNotFound, noSuchRouteMessage)
 		return
 	}
 

@@ -20,7 +20,7 @@ func TestNewRejectsEmptyConfig(t *testing.T) {
 }
 
 // GET, HEAD and OPTIONS must never reach the state machine, whatever the path.
-func TestSafeMethodsDoNotChangeState(t *testing.T) {
+func TestGetHeadAndOptionsRequestsDoNotChangeClusterState(t *testing.T) {
 	f := newAcmeFixture(t)
 	key := f.createKey(serviceAccountKeyRequest("prod"))
 	index := f.view().Index()
@@ -107,7 +107,7 @@ func TestIdempotencyKeysAreScopedToTheCaller(t *testing.T) {
 	f.withToken(platformAdmin).expect(200, "PUT", "/plugins/x", elfMagic)
 }
 
-func TestOverlongFiltersAreRejected(t *testing.T) {
+func TestOverlongQueryParametersAreRejected(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	long := strings.Repeat("%25_", 2500)
 	for _, prefix := range []string{

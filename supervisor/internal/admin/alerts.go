@@ -26,7 +26,7 @@ type Alerter interface {
 
 // alertHandlers serves the operations on usage alerts.
 type alertHandlers struct {
-	*base
+	*handlerBase
 	alerter Alerter
 }
 
@@ -39,11 +39,11 @@ func (h *alertHandlers) register(api *API) {
 	registerOperation(api, post("test-alert-rule", "/alert-rules/{name}/test", "Send a test message to the destination of an AlertRule"),
 		h.authzResourceForAlertRuleTest, h.sendTestAlert)
 	registerOperation(api, get("usage-digest", "/tenants/{tenant}/digest", "Get the daily usage report for the tenant's owner"),
-		h.authzResourceForTenantRead, h.getDailyDigest)
+		h.authzResourceForTenantRead, h.getDailyUsageReport)
 }
 
 func (h *alertHandlers) listAlerts(ctx context.Context, in *tenantFilterInput) (*response[[]wire.Alert], error) {
-	view := h.view()
+	view := h.stateSnapshot()
 	alerts := []wire.Alert{}
 	for _, alert := range slices.Backward(view.Alerts(bulkhead.TenantID(in.Tenant))) {
 		if alert.Rule == command.DigestRule || !shouldListTenant(ctx, in.Tenant, alert.Tenant) {
@@ -79,7 +79,7 @@ type ackAlertInput struct {
 // tenant, only platform administrators may acknowledge it, because that lifts limits which the platform may have
 // imposed.
 func (h *alertHandlers) authzResourceForAlertAck(ctx context.Context, in *ackAlertInput) (authz.Resource, error) {
-	alert, _ := h.view().Alert(bulkhead.TenantID(in.Tenant), in.ID)
+	alert, _ := h.stateSnapshot().Alert(bulkhead.TenantID(in.Tenant), in.ID)
 	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Object = "alert " + in.ID
 	resource.Before = alert.Text
@@ -93,7 +93,7 @@ func (h *alertHandlers) authzResourceForAlertAck(ctx context.Context, in *ackAle
 
 func (h *alertHandlers) ackAlert(ctx context.Context, in *ackAlertInput) (*noContent, error) {
 	tenant := bulkhead.TenantID(in.Tenant)
-	if _, ok := h.view().Alert(tenant, in.ID); !ok {
+	if _, ok := h.stateSnapshot().Alert(tenant, in.ID); !ok {
 		return nil, problem.New(http.StatusNotFound, bulkhead.CodeAlertNotFound,
 			"the tenant has no alert with this ID; alerts are kept for 40 days")
 	}
@@ -129,7 +129,7 @@ func (h *alertHandlers) sendTestAlert(ctx context.Context, in *alertRuleInput) (
 	return nil, nil
 }
 
-func (h *alertHandlers) getDailyDigest(ctx context.Context, in *tenantReadInput) (*response[wire.Digest], error) {
+func (h *alertHandlers) getDailyUsageReport(ctx context.Context, in *tenantReadInput) (*response[wire.Digest], error) {
 	text, err := h.alerter.Digest(ctx, bulkhead.TenantID(in.Tenant), time.Now())
 	if err != nil {
 		return nil, h.toHTTPError("build usage digest", err)

@@ -59,7 +59,7 @@ func (p *applyPlan) buildCommand() *command.Apply {
 // may include only objects that they may write, and unchanged objects that they may read.
 func (h *objectHandlers) authzResourceForApply(ctx context.Context, in *applyInput) (authz.Resource, error) {
 	caller := authz.CallerFrom(ctx)
-	view := h.view()
+	view := h.stateSnapshot()
 
 	resource := authz.Resource{Object: "desired state"}
 	if in.Body.DryRun {
@@ -75,7 +75,7 @@ func (h *objectHandlers) authzResourceForApply(ctx context.Context, in *applyInp
 	plan.view = view
 	plan.desiredObjects = slices.Clone(in.Body.Objects)
 	plan.problems = h.keepUnchangedCredentials(view, plan.desiredObjects)
-	managed := objectsInApplyScope(caller.Principal, current, refsOf(plan.desiredObjects), resource.Tenants)
+	managed := storedObjectsThatApplyMayPrune(caller.Principal, current, refsOf(plan.desiredObjects), resource.Tenants)
 	plan.diff = manifest.Diff(managed, plan.desiredObjects, in.Body.Prune)
 	plan.validate(current)
 
@@ -129,7 +129,7 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 	needsConfirmation := in.Body.DryRunIfDestructive && isDestructive
 	if in.Body.DryRun || needsConfirmation {
 		out.DryRun = true
-		out.PlanDigest, err = applyPlanDigest(plan.view, cmd, expiredKeys)
+		out.PlanDigest, err = hashOfPlannedChanges(plan.view, cmd, expiredKeys)
 		if err != nil {
 			return nil, h.toHTTPError("apply", err)
 		}
@@ -142,19 +142,19 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 		return respond(out), nil
 	}
 	if in.Body.PlanDigest != "" {
-		if err := requirePlanMatchesDigest(plan.view, cmd, expiredKeys, in.Body.PlanDigest); err != nil {
+		if err := requireChangesMatchConfirmedDryRun(plan.view, cmd, expiredKeys, in.Body.PlanDigest); err != nil {
 			return nil, h.toHTTPError("apply", err)
 		}
 	}
 
-	_, err = h.commitAndAwaitEnforcement(ctx, "apply", in.commandID, cmd, affectedTenants(h.view(), plan.changedRefs())...)
+	_, err = h.commitAndAwaitEnforcement(ctx, "apply", in.commandID, cmd, affectedTenants(h.stateSnapshot(), plan.changedRefs())...)
 	return respond(out), err
 }
 
-// applyPlanDigest returns a hash that identifies a plan, so that a client can confirm exactly the plan of a dry
+// hashOfPlannedChanges returns a hash that identifies a plan, so that a client can confirm exactly the plan of a dry
 // run. It covers the objects that cmd writes and deletes, their versions in view, and the API keys that expire
 // as a result.
-func applyPlanDigest(view *state.View, cmd *command.Apply, expiredKeys []command.Key) (string, error) {
+func hashOfPlannedChanges(view *state.View, cmd *command.Apply, expiredKeys []command.Key) (string, error) {
 	upserts, err := json.Marshal(cmd.Upsert)
 	if err != nil {
 		return "", fmt.Errorf("encode plan: %w", err)
@@ -166,11 +166,11 @@ func applyPlanDigest(view *state.View, cmd *command.Apply, expiredKeys []command
 	return hashID(sha256.Size, "bulkhead/apply-plan", parts...), nil
 }
 
-// requirePlanMatchesDigest returns a plan_changed error unless cmd is the plan with the confirmed digest. It also
+// requireChangesMatchConfirmedDryRun returns a plan_changed error unless cmd is the plan with the confirmed digest. It also
 // makes cmd conditional, so that the state machine rejects it if one of its objects changes before the
 // command is committed.
-func requirePlanMatchesDigest(view *state.View, cmd *command.Apply, expiredKeys []command.Key, confirmed string) error {
-	digest, err := applyPlanDigest(view, cmd, expiredKeys)
+func requireChangesMatchConfirmedDryRun(view *state.View, cmd *command.Apply, expiredKeys []command.Key, confirmed string) error {
+	digest, err := hashOfPlannedChanges(view, cmd, expiredKeys)
 	if err != nil {
 		return err
 	}

@@ -116,10 +116,10 @@ func runsNewCommandOnHost(stored, desired manifest.Spec) bool {
 	return !ok || !slices.Equal(storedModel.Command, model.Command)
 }
 
-// objectsInApplyScope returns the stored objects that an apply is compared with and may therefore prune. For
+// storedObjectsThatApplyMayPrune returns the stored objects that an apply is compared with and may therefore prune. For
 // a platform administrator those are all objects. For other principals they are the requested objects,
 // and the writable objects of the tenants that the request names.
-func objectsInApplyScope(
+func storedObjectsThatApplyMayPrune(
 	principal access.Principal, current []manifest.Object, requested []manifest.Ref, tenants []bulkhead.TenantID,
 ) []manifest.Object {
 	if principal.IsPlatformAdmin() {

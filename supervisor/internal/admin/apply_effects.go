@@ -39,7 +39,7 @@ func activeKeyFilter(view *state.View, now time.Time) func(*command.Key) bool {
 		env := environment{tenant: key.Tenant, project: key.Project, env: key.Env}
 		settings, ok := cache[env]
 		if !ok {
-			settings = effectiveSettings(view, key.Tenant, key.Project, key.Env)
+			settings = effectiveEnvironmentSettings(view, key.Tenant, key.Project, key.Env)
 			cache[env] = settings
 		}
 		expiry := settings.KeyExpiry(key.CreatedAt, key.ExpiresAt, key.Personal)

@@ -34,7 +34,7 @@ func TestApplyCreatesUpdatesAndPrunesObjects(t *testing.T) {
 	if applied := f.apply(acmeManifest); len(applied.Created) != 5 {
 		t.Fatalf("first apply: %+v", applied)
 	}
-	f.checkAwaitedTenants("acme")
+	f.checkAPIWaitedForConfigOfTenants("acme")
 
 	// The credential is encrypted again for this second apply, so its ciphertext differs although it is unchanged.
 	index := f.view().Index()
@@ -155,7 +155,7 @@ func TestPruneDeletesOnlyWritableObjectsOfTheNamedTenants(t *testing.T) {
 }
 
 // The result "unchanged" would confirm a guess at an object or a credential that the caller may not read.
-func TestApplyDoesNotRevealWhetherUnreadableObjectsMatch(t *testing.T) {
+func TestApplyDoesNotRevealWhetherSubmittedObjectEqualsOneTheCallerMayNotRead(t *testing.T) {
 	const (
 		policy  = "kind: Policy\nmetadata: {name: house}\nspec: {models: [tiny]}\n"
 		account = "kind: ServiceAccount\nmetadata: {name: bot, tenant: acme, project: web}\nspec: {owner: dev@bank.example}\n---\n"
@@ -174,7 +174,7 @@ func TestApplyDoesNotRevealWhetherUnreadableObjectsMatch(t *testing.T) {
 }
 
 // An owner must be able to apply the output of "bulkhead get all", which includes the Tenant itself.
-func TestUnchangedObjectsNeedNoWritePermission(t *testing.T) {
+func TestApplyNeedsNoWritePermissionForUnchangedObjects(t *testing.T) {
 	f := newMultiTenantFixture(t).withToken(acmeOwner)
 	var list wire.Objects
 	f.get("/objects").decode(&list)
@@ -208,7 +208,7 @@ func TestDryRunIfDestructiveOptionPreventsDeletions(t *testing.T) {
 
 // A tenant owner can keep the access to a private address that an administrator has allowed, but can neither
 // allow it nor move it to another address.
-func TestOnlyPlatformAdminAllowsPrivateAddresses(t *testing.T) {
+func TestOnlyPlatformAdminMayAllowUpstreamURLsWithPrivateIPAddresses(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	steps := []struct {
 		token, host, fields string
@@ -305,7 +305,7 @@ spec: {currency: USD, prices: []}
 	}
 }
 
-func TestLargeApplyIsAuditedAsNamesAndHashes(t *testing.T) {
+func TestAuditEventOfLargeManifestApplyHasOnlyObjectNamesAndHashes(t *testing.T) {
 	f := newAcmeFixture(t)
 	targets := strings.Repeat("{provider: main, model: "+strings.Repeat("m", 50)+"},", 8)
 	var routes []string

@@ -25,7 +25,7 @@ func (p *applyPlan) validate(current []manifest.Object) {
 	p.problems = slices.Concat(
 		p.problems,
 		checkTimeZones(p.desiredObjects),
-		checkDuplicates(p.desiredObjects),
+		checkDuplicateObjects(p.desiredObjects),
 		checkInstructionVersions(p.view, p.desiredObjects),
 		checkPolicyEndpoints(p.desiredObjects),
 		providers.Check(p.desiredObjects),
@@ -72,8 +72,8 @@ func checkTimeZones(objects []manifest.Object) []manifest.Problem {
 	return problems
 }
 
-// checkDuplicates reports objects that appear more than once.
-func checkDuplicates(objects []manifest.Object) []manifest.Problem {
+// checkDuplicateObjects reports objects that appear more than once.
+func checkDuplicateObjects(objects []manifest.Object) []manifest.Problem {
 	var problems []manifest.Problem
 	seen := map[manifest.Ref]bool{}
 	for _, object := range objects {

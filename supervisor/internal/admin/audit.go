@@ -34,7 +34,7 @@ var errNoAuditStore = huma.Error501NotImplemented("this node does not store audi
 
 // auditHandlers serves the operations that search, verify and export audit logs.
 type auditHandlers struct {
-	*base
+	*handlerBase
 	store AuditStore
 }
 
@@ -92,7 +92,7 @@ func (h *auditHandlers) authzResourceForAuditLog(query *wire.AuditLogQuery, defa
 		return authz.Resource{}, problem.InvalidParam("log", "is neither platform nor tenant/NAME")
 	}
 	resource := authz.Resource{Tenants: []bulkhead.TenantID{tenant}, Object: "log " + log}
-	if !authz.HasAuditLog(h.view(), tenant) {
+	if !authz.HasAuditLog(h.stateSnapshot(), tenant) {
 		return resource, authz.TenantNotFound(tenant)
 	}
 	return resource, nil
@@ -194,7 +194,7 @@ func (h *auditHandlers) export(_ context.Context, query *wire.AuditLogQuery) (*h
 	if err != nil {
 		return nil, err
 	}
-	if stored, ok := h.view().AuditLog(log); !ok || stored.Size == 0 {
+	if stored, ok := h.stateSnapshot().AuditLog(log); !ok || stored.Size == 0 {
 		return nil, problem.New(http.StatusNotFound, bulkhead.CodeLogNotFound, "nothing was ever written to this log")
 	}
 

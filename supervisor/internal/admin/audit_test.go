@@ -14,8 +14,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// newAuditedFixture starts an API with a real audit log, and returns the key that verifies its checkpoints.
-func newAuditedFixture(t *testing.T) (f *fixture, verifierKey string) {
+// newFixtureWithRealAuditLog starts an API with a real audit log, and returns the key that verifies its checkpoints.
+func newFixtureWithRealAuditLog(t *testing.T) (f *fixture, verifierKey string) {
 	t.Helper()
 	f = &fixture{t: t, header: defaultHeader()}
 	f.Fixture, verifierKey = admintest.NewAudited(t)
@@ -25,7 +25,7 @@ func newAuditedFixture(t *testing.T) (f *fixture, verifierKey string) {
 func splitLines(text string) []string { return strings.Split(strings.TrimSpace(text), "\n") }
 
 func TestAuditLogAccessIsItselfAudited(t *testing.T) {
-	f, verifierKey := newAuditedFixture(t)
+	f, verifierKey := newFixtureWithRealAuditLog(t)
 	for range 3 {
 		f.get("/keys")
 	}
@@ -65,7 +65,7 @@ func TestAuditLogAccessIsItselfAudited(t *testing.T) {
 }
 
 func TestInvalidAuditQueriesAreRejected(t *testing.T) {
-	f, _ := newAuditedFixture(t)
+	f, _ := newFixtureWithRealAuditLog(t)
 	for path, status := range map[string]int{
 		"/audit?tenant=ghost":             404,
 		"/audit?tenant=A%2f..":            404,
@@ -81,13 +81,13 @@ func TestInvalidAuditQueriesAreRejected(t *testing.T) {
 	}
 }
 
-func TestListOverSeveralTenantsIsRecordedInEachOfTheirLogs(t *testing.T) {
+func TestListRequestCoveringSeveralTenantsIsRecordedInEachTenantsAuditLog(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	f.withToken(userOfTwoTenants).get("/objects")
 	f.checkAuditEvents("tenant/acme single list-objects done", "tenant/globex single list-objects done")
 }
 
-func TestDangerousOperationsRequireAReason(t *testing.T) {
+func TestDangerousOperationsRequireAReasonForTheAuditLog(t *testing.T) {
 	f := newFixture(t).withToken(platformAdmin).withReason("  ")
 	f.expect(422, "DELETE", "/cluster/nodes/n3", nil).mustContain(wire.HeaderReason)
 	f.expect(422, "PUT", "/cluster/snapshot", "snapshot").mustContain(wire.HeaderReason)

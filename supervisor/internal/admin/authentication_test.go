@@ -72,7 +72,7 @@ func TestEveryRouteRequiresAValidToken(t *testing.T) {
 }
 
 // An authenticator that returns a user identity with missing fields, but no error, has a bug.
-func TestIncompletePrincipalPanicsInDevelopment(t *testing.T) {
+func TestUserIdentityWithMissingFieldsPanicsInDevelopmentMode(t *testing.T) {
 	f := newFixture(t)
 	admins := []access.Role{access.PlatformAdmin}
 	for name, principal := range map[string]access.Principal{
@@ -94,7 +94,7 @@ func panics(fn func()) (panicked bool) {
 	return false
 }
 
-func TestIncompletePrincipalIsRejectedInProduction(t *testing.T) {
+func TestUserIdentityWithMissingFieldsIsRejectedInProductionMode(t *testing.T) {
 	f := newFixture(t, func(cfg *admin.Config) { cfg.Log = zap.NewNop() })
 	f.users.byToken["broken"] = access.Principal{}
 	f.withToken("broken").expect(401, "GET", "/whoami", nil)

@@ -42,10 +42,10 @@ var errNoSnapshots = huma.Error501NotImplemented("this node does not support sna
 // backupHandlers serves the operations on snapshots, key shares (per-tenant decryption secrets) and the cluster's
 // master key, which together make up a complete backup.
 type backupHandlers struct {
-	*base
-	snapshots Snapshots
-	shares    KeyShares
-	rekey     func(ctx context.Context) (wire.Rekeyed, error)
+	*handlerBase
+	snapshots        Snapshots
+	tenantKeyShares  KeyShares
+	reencryptSecrets func(ctx context.Context) (wire.Rekeyed, error)
 }
 
 func (h *backupHandlers) register(api *API) {
@@ -63,19 +63,19 @@ func (h *backupHandlers) register(api *API) {
 
 	escrow := post("save-shares", "/cluster/shares/escrow", "Download the tenants' key shares as an encrypted escrow file")
 	registerOperation(api, escrow.withBinaryResponse("An age-encrypted file."),
-		authzResourceForSaveShares, h.saveShares)
+		authzResourceForKeyShareBackup, h.backUpTenantKeyShares)
 
 	registerOperation(api, put("restore-shares", "/cluster/shares", "Restore key shares from an escrow file to the members"),
-		authzResourceFuncForPlatform[restoreSharesInput](keySharesAuditObjectName), h.restoreShares)
+		authzResourceFuncForPlatform[restoreKeySharesInput](keySharesAuditObjectName), h.restoreTenantKeyShares)
 	registerOperation(api, post("rekey-cluster", "/cluster/rekey", "Seal every secret again with the first key in the nodes' key files"),
-		authzResourceFuncForPlatform[WriteInput]("cluster key"), h.rekeyCluster)
+		authzResourceFuncForPlatform[WriteInput]("cluster key"), h.reencryptSecretsWithNewClusterKey)
 }
 
-func (h *backupHandlers) rekeyCluster(ctx context.Context, _ *WriteInput) (*response[wire.Rekeyed], error) {
-	if h.rekey == nil {
+func (h *backupHandlers) reencryptSecretsWithNewClusterKey(ctx context.Context, _ *WriteInput) (*response[wire.Rekeyed], error) {
+	if h.reencryptSecrets == nil {
 		return nil, huma.Error501NotImplemented("this node has no cluster key")
 	}
-	result, err := h.rekey(ctx)
+	result, err := h.reencryptSecrets(ctx)
 	if err != nil {
 		return nil, h.toHTTPError("change the cluster key", err)
 	}
@@ -115,10 +115,10 @@ func (in *SnapshotUpload) Resolve(ctx huma.Context) []error {
 	return in.WriteInput.Resolve(ctx)
 }
 
-// restorePlanDigest returns a hash of a snapshot and of the objects and API keys in view, which restoring it
+// hashOfSnapshotAndCurrentState returns a hash of a snapshot and of the objects and API keys in view, which restoring it
 // would overwrite. Clients use it to confirm that neither has changed since the dry run. The snapshot's bytes
 // must have been written to snapshotHash.
-func restorePlanDigest(snapshotHash hash.Hash, view *state.View) string {
+func hashOfSnapshotAndCurrentState(snapshotHash hash.Hash, view *state.View) string {
 	return hashID(sha256.Size, "bulkhead/restore-plan", string(snapshotHash.Sum(nil)), view.InventoryDigest(""))
 }
 
@@ -129,7 +129,7 @@ func (h *backupHandlers) dryRunSnapshotRestore(ctx context.Context, in *Snapshot
 
 	// Read the state before the dry run, so that the hash that the user later confirms cannot cover a change that
 	// the dry run did not see.
-	view := h.view()
+	view := h.stateSnapshot()
 	snapshotHash := sha256.New()
 	body := io.TeeReader(in.body, snapshotHash)
 	drill, err := h.snapshots.DrillSnapshot(ctx, body)
@@ -140,7 +140,7 @@ func (h *backupHandlers) dryRunSnapshotRestore(ctx context.Context, in *Snapshot
 		return nil, h.toHTTPError("drill snapshot", err)
 	}
 
-	drill.PlanDigest = restorePlanDigest(snapshotHash, view)
+	drill.PlanDigest = hashOfSnapshotAndCurrentState(snapshotHash, view)
 	return respond(drill), nil
 }
 
@@ -157,9 +157,9 @@ func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapsho
 		return nil, errNoSnapshots
 	}
 
-	body := &digestCheckingSnapshotReader{body: bufio.NewReader(in.body), hash: sha256.New(), view: h.view, planDigest: in.PlanDigest}
+	body := &digestCheckingSnapshotReader{body: bufio.NewReader(in.body), hash: sha256.New(), view: h.stateSnapshot, confirmedDryRunHash: in.PlanDigest}
 	err := h.snapshots.RestoreSnapshot(context.WithoutCancel(ctx), body)
-	if body.planChanged.Load() {
+	if body.changedSinceDryRun.Load() {
 		// The reader cut the upload short because the confirmed hash no longer matched. Report that cause.
 		err = state.PlanChangedError()
 	}
@@ -167,11 +167,11 @@ func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapsho
 		return nil, h.toHTTPError(action, err)
 	}
 
-	h.log.Warn("a snapshot was restored", zap.Uint64("index", h.view().Index()))
-	if err := h.awaitEnforced(ctx, action, h.view().Tenants()...); err != nil {
+	h.log.Warn("a snapshot was restored", zap.Uint64("index", h.stateSnapshot().Index()))
+	if err := h.awaitTenantConfigOnAllNodes(ctx, action, h.stateSnapshot().Tenants()...); err != nil {
 		return nil, err
 	}
-	out := wire.SnapshotRestored{Index: h.view().Index()}
+	out := wire.SnapshotRestored{Index: h.stateSnapshot().Index()}
 	authz.CallerFrom(ctx).SetAuditAfter(out)
 	return respond(out), nil
 }
@@ -183,16 +183,16 @@ type digestCheckingSnapshotReader struct {
 	body *bufio.Reader
 	hash hash.Hash
 	view func() *state.View
-	// planDigest is the hash that the user confirmed after a dry run. If it is empty, nothing is checked.
-	planDigest string
-	// planChanged is set if planDigest did not match. It is atomic because Read may run in a goroutine that
+	// confirmedDryRunHash is the hash that the user confirmed after a dry run. If it is empty, nothing is checked.
+	confirmedDryRunHash string
+	// changedSinceDryRun is set if confirmedDryRunHash did not match. It is atomic because Read may run in a goroutine that
 	// forwards the snapshot to the leader.
-	planChanged atomic.Bool
+	changedSinceDryRun atomic.Bool
 }
 
 func (r *digestCheckingSnapshotReader) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p)
-	if n == 0 || r.planDigest == "" {
+	if n == 0 || r.confirmedDryRunHash == "" {
 		return n, err
 	}
 	r.hash.Write(p[:n])
@@ -204,8 +204,8 @@ func (r *digestCheckingSnapshotReader) Read(p []byte) (int, error) {
 	if !errors.Is(peekErr, io.EOF) {
 		return 0, peekErr
 	}
-	if restorePlanDigest(r.hash, r.view()) != r.planDigest {
-		r.planChanged.Store(true)
+	if hashOfSnapshotAndCurrentState(r.hash, r.view()) != r.confirmedDryRunHash {
+		r.changedSinceDryRun.Store(true)
 		return 0, state.PlanChangedError()
 	}
 	return n, err

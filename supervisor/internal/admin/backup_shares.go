@@ -31,17 +31,17 @@ const keySharesAuditObjectName = "the tenants' key shares"
 
 var errNoKeyShares = huma.Error501NotImplemented("this node does not store key shares")
 
-type saveSharesInput struct{ Body wire.SaveShares }
+type saveKeySharesInput struct{ Body wire.SaveShares }
 
-// savedSharesAuditDetail is recorded in the audit log when the tenants' key shares (their decryption secrets) are
+// keyShareBackupAuditDetail is recorded in the audit log when the tenants' key shares (their decryption secrets) are
 // backed up.
-type savedSharesAuditDetail struct {
+type keyShareBackupAuditDetail struct {
 	Recipient string `json:"recipient"`
 	Tenants   int    `json:"tenants,omitempty"`
 	SHA256    string `json:"sha256,omitempty"` // hash of the encrypted backup file
 }
 
-func parseAgeRecipient(in *saveSharesInput) (age.Recipient, error) {
+func parseAgeRecipient(in *saveKeySharesInput) (age.Recipient, error) {
 	recipient, err := shares.ParseRecipient(in.Body.Recipient)
 	if err != nil {
 		return nil, problem.InvalidParam("body.recipient", err.Error())
@@ -49,26 +49,26 @@ func parseAgeRecipient(in *saveSharesInput) (age.Recipient, error) {
 	return recipient, nil
 }
 
-func authzResourceForSaveShares(_ context.Context, in *saveSharesInput) (authz.Resource, error) {
+func authzResourceForKeyShareBackup(_ context.Context, in *saveKeySharesInput) (authz.Resource, error) {
 	_, err := parseAgeRecipient(in)
-	return authz.Resource{Object: keySharesAuditObjectName, After: savedSharesAuditDetail{Recipient: in.Body.Recipient}}, err
+	return authz.Resource{Object: keySharesAuditObjectName, After: keyShareBackupAuditDetail{Recipient: in.Body.Recipient}}, err
 }
 
-func (h *backupHandlers) saveShares(ctx context.Context, in *saveSharesInput) (*huma.StreamResponse, error) {
-	if h.shares == nil {
+func (h *backupHandlers) backUpTenantKeyShares(ctx context.Context, in *saveKeySharesInput) (*huma.StreamResponse, error) {
+	if h.tenantKeyShares == nil {
 		return nil, errNoKeyShares
 	}
 	recipient, err := parseAgeRecipient(in)
 	if err != nil {
 		return nil, err
 	}
-	file, count, err := h.shares.Save(ctx, recipient)
+	file, count, err := h.tenantKeyShares.Save(ctx, recipient)
 	if err != nil {
 		return nil, h.toHTTPError("save key shares", err)
 	}
 
 	sum := sha256.Sum256(file)
-	authz.CallerFrom(ctx).SetAuditAfter(savedSharesAuditDetail{
+	authz.CallerFrom(ctx).SetAuditAfter(keyShareBackupAuditDetail{
 		Recipient: in.Body.Recipient,
 		Tenants:   count,
 		SHA256:    hex.EncodeToString(sum[:]),
@@ -83,26 +83,26 @@ func (h *backupHandlers) saveShares(ctx context.Context, in *saveSharesInput) (*
 	}}, nil
 }
 
-type restoreSharesInput struct{ Body wire.RestoreShares }
+type restoreKeySharesInput struct{ Body wire.RestoreShares }
 
-// restoredSharesAuditDetail is recorded in the audit log when the tenants' key shares (their decryption secrets) are
+// keyShareRestoreAuditDetail is recorded in the audit log when the tenants' key shares (their decryption secrets) are
 // restored from a backup.
-type restoredSharesAuditDetail struct {
+type keyShareRestoreAuditDetail struct {
 	Tenants []string `json:"tenants"`
 	Refused []string `json:"refused,omitempty"`
 }
 
-func (h *backupHandlers) restoreShares(ctx context.Context, in *restoreSharesInput) (*response[wire.SharesRestored], error) {
-	if h.shares == nil {
+func (h *backupHandlers) restoreTenantKeyShares(ctx context.Context, in *restoreKeySharesInput) (*response[wire.SharesRestored], error) {
+	if h.tenantKeyShares == nil {
 		return nil, errNoKeyShares
 	}
-	results, err := h.shares.Restore(ctx, in.Body.Sealed)
+	results, err := h.tenantKeyShares.Restore(ctx, in.Body.Sealed)
 	if err != nil {
 		return nil, h.toHTTPError("restore key shares", err)
 	}
 
 	out := wire.SharesRestored{Shares: make([]wire.RestoredShare, 0, len(results))}
-	var detail restoredSharesAuditDetail
+	var detail keyShareRestoreAuditDetail
 	for _, result := range results {
 		tenant := string(result.Tenant)
 		out.Shares = append(out.Shares, wire.RestoredShare{Tenant: tenant, ID: result.ID, Error: result.Error})

@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// enforcementTimeout limits how long a write waits until workers enforce it. A worker that does
+	// configEnforcementTimeout limits how long a write waits until workers enforce it. A worker that does
 	// not accept a new configuration is killed well before that.
-	enforcementTimeout = 30 * time.Second
+	configEnforcementTimeout = 30 * time.Second
 
-	// propagationTimeout limits how long the response with a new API key waits for the other nodes to learn
+	// newKeyPropagationTimeout limits how long the response with a new API key waits for the other nodes to learn
 	// about the key. It is longer than a node's lease, the time for which a node keeps serving without contact
 	// to the cluster.
-	propagationTimeout = 6 * time.Second
+	newKeyPropagationTimeout = 6 * time.Second
 )
 
 // Cluster gives access to the replicated state.
@@ -53,25 +53,25 @@ type Propagation interface {
 	WaitApplied(ctx context.Context, index uint64) error
 }
 
-// base is embedded in the groups of handlers. It reads and changes the replicated state and reports
+// handlerBase is embedded in the groups of handlers. It reads and changes the replicated state and reports
 // errors. In its methods, action names the operation in the process log.
-type base struct {
+type handlerBase struct {
 	cluster     Cluster
 	dataPlane   DataPlane
 	propagation Propagation
 	log         *zap.Logger
 }
 
-// view returns an immutable snapshot of the current state.
-func (b *base) view() *state.View { return b.cluster.State().View() }
+// stateSnapshot returns an immutable snapshot of the current state.
+func (b *handlerBase) stateSnapshot() *state.View { return b.cluster.State().View() }
 
 // toHTTPError converts an error of a dependency into the error for the client.
-func (b *base) toHTTPError(action string, err error) error {
+func (b *handlerBase) toHTTPError(action string, err error) error {
 	return problem.FromError(b.log, action, err)
 }
 
 // commitCommand commits cmd and returns its result, without waiting until the change takes effect on the nodes.
-func (b *base) commitCommand(ctx context.Context, action, commandID string, cmd command.Command) (any, error) {
+func (b *handlerBase) commitCommand(ctx context.Context, action, commandID string, cmd command.Command) (any, error) {
 	result, err := b.cluster.ProposeID(ctx, commandID, cmd)
 	if err != nil {
 		return nil, b.toHTTPError(action, err)
@@ -81,60 +81,60 @@ func (b *base) commitCommand(ctx context.Context, action, commandID string, cmd 
 }
 
 // commitAndAwaitEnforcement commits cmd, waits until every node enforces it for the given tenants, and returns its result.
-func (b *base) commitAndAwaitEnforcement(ctx context.Context, action, commandID string, cmd command.Command,
+func (b *handlerBase) commitAndAwaitEnforcement(ctx context.Context, action, commandID string, cmd command.Command,
 	tenants ...bulkhead.TenantID) (any, error) {
 	result, err := b.commitCommand(ctx, action, commandID, cmd)
 	if err != nil {
 		return nil, err
 	}
-	return result, b.awaitEnforced(ctx, action, tenants...)
+	return result, b.awaitTenantConfigOnAllNodes(ctx, action, tenants...)
 }
 
 // proposeBestEffort commits cmd and waits until this node enforces it. It waits at most
-// propagationTimeout for the other nodes and only logs a timeout, because the response may contain an
+// newKeyPropagationTimeout for the other nodes and only logs a timeout, because the response may contain an
 // API key that is shown once.
-func (b *base) proposeBestEffort(ctx context.Context, action, commandID string, cmd command.Command, tenant bulkhead.TenantID) error {
+func (b *handlerBase) proposeBestEffort(ctx context.Context, action, commandID string, cmd command.Command, tenant bulkhead.TenantID) error {
 	if _, err := b.commitCommand(ctx, action, commandID, cmd); err != nil {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), enforcementTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), configEnforcementTimeout)
 	defer cancel()
-	if err := b.awaitEnforcedLocally(ctx, action, tenant); err != nil {
+	if err := b.awaitTenantConfigOnThisNode(ctx, action, tenant); err != nil {
 		return err
 	}
 
-	ctx, cancel = context.WithTimeout(ctx, propagationTimeout)
+	ctx, cancel = context.WithTimeout(ctx, newKeyPropagationTimeout)
 	defer cancel()
-	if err := b.propagation.WaitApplied(ctx, b.view().Index()); err != nil {
+	if err := b.propagation.WaitApplied(ctx, b.stateSnapshot().Index()); err != nil {
 		b.log.Warn(action+": not yet applied on every node", zap.Error(err))
 	}
 	return nil
 }
 
-// awaitEnforced waits until every node that may still serve requests enforces the current state of the
+// awaitTenantConfigOnAllNodes waits until every node that may still serve requests enforces the current state of the
 // given tenants. It keeps waiting if the client disconnects.
-func (b *base) awaitEnforced(ctx context.Context, action string, tenants ...bulkhead.TenantID) error {
+func (b *handlerBase) awaitTenantConfigOnAllNodes(ctx context.Context, action string, tenants ...bulkhead.TenantID) error {
 	if len(tenants) == 0 {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), enforcementTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), configEnforcementTimeout)
 	defer cancel()
-	if err := b.awaitEnforcedLocally(ctx, action, tenants...); err != nil {
+	if err := b.awaitTenantConfigOnThisNode(ctx, action, tenants...); err != nil {
 		return err
 	}
-	if err := b.propagation.WaitApplied(ctx, b.view().Index()); err != nil {
+	if err := b.propagation.WaitApplied(ctx, b.stateSnapshot().Index()); err != nil {
 		b.log.Error(action+": wait for the other nodes", zap.Error(err))
 		return huma.Error504GatewayTimeout("the change is stored, but not every node has confirmed that it is in effect; repeat it")
 	}
 	return nil
 }
 
-// awaitEnforcedLocally waits until this node enforces the current state of the given tenants.
-func (b *base) awaitEnforcedLocally(ctx context.Context, action string, tenants ...bulkhead.TenantID) error {
+// awaitTenantConfigOnThisNode waits until this node enforces the current state of the given tenants.
+func (b *handlerBase) awaitTenantConfigOnThisNode(ctx context.Context, action string, tenants ...bulkhead.TenantID) error {
 	for _, id := range tenants {
-		tenant, _ := b.view().Tenant(id)
+		tenant, _ := b.stateSnapshot().Tenant(id)
 		if err := b.dataPlane.Await(ctx, id, tenant.Rev); err != nil {
 			b.log.Error(action+": wait for the data plane", zap.String("tenant", string(id)), zap.Error(err))
 			return huma.Error504GatewayTimeout("the change is stored, but this node has not confirmed that it is in effect; repeat it")
@@ -144,8 +144,8 @@ func (b *base) awaitEnforcedLocally(ctx context.Context, action string, tenants 
 }
 
 // requireTenant returns a 404 error if the tenant does not exist.
-func (b *base) requireTenant(id bulkhead.TenantID) error {
-	if _, ok := b.view().Tenant(id); !ok {
+func (b *handlerBase) requireTenant(id bulkhead.TenantID) error {
+	if _, ok := b.stateSnapshot().Tenant(id); !ok {
 		return authz.TenantNotFound(id)
 	}
 	return nil
@@ -153,14 +153,14 @@ func (b *base) requireTenant(id bulkhead.TenantID) error {
 
 // authzResourceForTenant returns the resource to authorize and audit for a request that acts on one tenant. If the
 // tenant does not exist, it also returns a 404 error.
-func (b *base) authzResourceForTenant(name string) (authz.Resource, error) {
+func (b *handlerBase) authzResourceForTenant(name string) (authz.Resource, error) {
 	id := bulkhead.TenantID(name)
 	return authz.Resource{Tenants: []bulkhead.TenantID{id}, Object: "Tenant " + name}, b.requireTenant(id)
 }
 
 // authzResourceForTenantRead returns the resource to authorize for a read whose URL path names a tenant. It is an
 // authz.DescribeFunc.
-func (b *base) authzResourceForTenantRead(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
+func (b *handlerBase) authzResourceForTenantRead(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
 	return b.authzResourceForTenant(in.Tenant)
 }
 
@@ -175,7 +175,7 @@ func authzResourceForList(ctx context.Context, tenant, object string) authz.Reso
 }
 
 // authzResourceForListOrNotFound is like authzResourceForList, but also returns a 404 error for an unknown tenant.
-func (b *base) authzResourceForListOrNotFound(ctx context.Context, tenant, object string) (authz.Resource, error) {
+func (b *handlerBase) authzResourceForListOrNotFound(ctx context.Context, tenant, object string) (authz.Resource, error) {
 	resource := authzResourceForList(ctx, tenant, object)
 	if tenant == "" {
 		return resource, nil
@@ -185,7 +185,7 @@ func (b *base) authzResourceForListOrNotFound(ctx context.Context, tenant, objec
 
 // authzResourceFuncForList returns a function that determines the resource to authorize for a list request with an optional
 // tenant filter. object names the list in audit events.
-func (b *base) authzResourceFuncForList(object string) authz.DescribeFunc[tenantFilterInput] {
+func (b *handlerBase) authzResourceFuncForList(object string) authz.DescribeFunc[tenantFilterInput] {
 	return func(ctx context.Context, in *tenantFilterInput) (authz.Resource, error) {
 		return b.authzResourceForListOrNotFound(ctx, in.Tenant, object)
 	}
@@ -236,7 +236,7 @@ func (w lineWriter) flushToClient() error {
 
 // streamLines returns a response of JSON lines that write produces. If write fails, the connection is
 // aborted, so that the client cannot mistake a truncated response for a complete one.
-func (b *base) streamLines(action string, write func(ctx context.Context, out lineWriter) error) *huma.StreamResponse {
+func (b *handlerBase) streamLines(action string, write func(ctx context.Context, out lineWriter) error) *huma.StreamResponse {
 	return &huma.StreamResponse{Body: func(resp huma.Context) {
 		resp.SetHeader("Content-Type", mediaTypeJSONLines)
 		body := resp.BodyWriter()

@@ -24,7 +24,7 @@ type Statements interface {
 
 // billingHandlers serves monthly billing statements, usage receipts, corrections of charges, and price lists.
 type billingHandlers struct {
-	*base
+	*handlerBase
 	usage         Usage
 	statements    Statements
 	receiptProver *proof.Prover
@@ -47,7 +47,7 @@ func (h *billingHandlers) register(api *API) {
 
 func (h *billingHandlers) listStatements(ctx context.Context, in *tenantFilterInput) (*response[[]wire.ClosedMonth], error) {
 	months := []wire.ClosedMonth{}
-	for _, archive := range h.view().UsageArchives("") {
+	for _, archive := range h.stateSnapshot().UsageArchives("") {
 		if archive.Final && shouldListTenant(ctx, in.Tenant, archive.Tenant) {
 			month := wire.ClosedMonth{Tenant: archive.Tenant, Month: archive.Month, Bytes: archive.Size, Moved: archive.Moved}
 			months = append(months, month)
@@ -151,7 +151,7 @@ func authzResourceForPrices(ctx context.Context, query *wire.PricesQuery) (authz
 
 func (h *billingHandlers) listPrices(ctx context.Context, query *wire.PricesQuery) (*response[[]wire.PriceBookVersion], error) {
 	versions := []wire.PriceBookVersion{}
-	h.view().RangePriceBooks(func(book state.PriceBookVersion) bool {
+	h.stateSnapshot().RangePriceBooks(func(book state.PriceBookVersion) bool {
 		if !shouldListTenant(ctx, query.Tenant, book.Tenant) {
 			return true
 		}

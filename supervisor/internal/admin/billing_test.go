@@ -14,8 +14,8 @@ import (
 
 const alertID = "abababababababab"
 
-// unknownCostReceipt returns the receipt of a canceled request whose cost is at most 0.009 USD.
-func unknownCostReceipt(tenant bulkhead.TenantID) receipt.Receipt {
+// usageRecordWithUnknownCost returns the receipt of a canceled request whose cost is at most 0.009 USD.
+func usageRecordWithUnknownCost(tenant bulkhead.TenantID) receipt.Receipt {
 	return receipt.Receipt{
 		Tenant: tenant, Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1,
 		Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions", Provider: "openai", UpstreamModel: "m",
@@ -36,7 +36,7 @@ func throttlingAlert(tenant bulkhead.TenantID) command.Alert {
 
 func TestBillingCorrectionsCannotExceedMaximumPossibleCostOfRequests(t *testing.T) {
 	f := newMultiTenantFixture(t).withToken(platformAdmin)
-	f.CommitReceipts(t, unknownCostReceipt("acme"))
+	f.CommitReceipts(t, usageRecordWithUnknownCost("acme"))
 	correction := func(evidenceDigit, fields string) string {
 		return fmt.Sprintf(`{"tenant":"acme","day":"2026-01-08","provider":"(other)","kind":"unknown",
 			"cost":"0.005","currency":"USD","evidence":%q,%s}`, strings.Repeat(evidenceDigit, 64), fields)

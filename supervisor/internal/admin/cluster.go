@@ -40,7 +40,7 @@ const (
 
 // clusterHandlers serves the operations on the status and the members of the cluster.
 type clusterHandlers struct {
-	*base
+	*handlerBase
 	membership Membership
 	nodeID     string // ID of this node
 	version    string
@@ -62,7 +62,7 @@ func (h *clusterHandlers) register(api *API) {
 }
 
 // clusterStatus returns the status of the cluster, or the error for the client.
-func (b *base) clusterStatus(ctx context.Context, membership Membership) (*wire.ClusterStatus, error) {
+func (b *handlerBase) clusterStatus(ctx context.Context, membership Membership) (*wire.ClusterStatus, error) {
 	status, err := membership.Status(ctx)
 	if err != nil {
 		return nil, b.toHTTPError("cluster status", err)
@@ -104,7 +104,7 @@ type nodeStatusInput struct {
 }
 
 func (h *clusterHandlers) showNodeStatus(_ context.Context, in *nodeStatusInput) (*response[wire.Status], error) {
-	view := h.view()
+	view := h.stateSnapshot()
 	status := wire.Status{Version: h.version, Node: h.nodeID, Healthy: true, Index: view.Index(), Tenants: len(view.Tenants())}
 	if err := h.cluster.Healthy(); err != nil {
 		status.Healthy = false

@@ -26,7 +26,7 @@ func checkMembershipCalls(f *fixture, want ...string) {
 
 func markNodeN3Down(status *wire.ClusterStatus) { status.Nodes[2].Alive = false }
 
-func TestClusterStatusEndpointReturnsTheStatusReportedByMembership(t *testing.T) {
+func TestClusterStatusEndpointReturnsStatusOfClusterMembers(t *testing.T) {
 	f := newFixture(t)
 	var status wire.ClusterStatus
 	f.get("/cluster").decode(&status)
@@ -38,7 +38,7 @@ func TestClusterStatusEndpointReturnsTheStatusReportedByMembership(t *testing.T)
 	f.do("GET", "/cluster", nil).mustContain("There is no leader.")
 }
 
-func TestNodeStatusIncludesStateDigestOnRequest(t *testing.T) {
+func TestNodeStatusIncludesHashOfReplicatedStateOnRequest(t *testing.T) {
 	f := newAcmeFixture(t)
 	var plain, before, after wire.Status
 	f.get("/status").decode(&plain)
@@ -156,7 +156,7 @@ func TestSnapshotCanBeSavedAndRestored(t *testing.T) {
 	}
 }
 
-func TestWritesWaitUntilEveryNodeEnforcesThem(t *testing.T) {
+func TestAdminWritesReturnOnlyAfterTakingEffectOnEveryNode(t *testing.T) {
 	f := newAcmeFixture(t)
 	checkWaited := func(action string) {
 		t.Helper()

@@ -32,7 +32,7 @@ type Exporter interface {
 
 // erasureHandlers serves the operations that export a tenant's data, place it under legal hold and erase it.
 type erasureHandlers struct {
-	*base
+	*handlerBase
 	exporter Exporter
 }
 
@@ -51,7 +51,7 @@ func (h *erasureHandlers) register(api *API) {
 		h.authzResourceForLegalHold, h.setLegalHold)
 	registerOperation(api, get("show-certificate", "/tenants/{tenant}/certificate",
 		"Get the certificate of destruction of an erased tenant"),
-		h.authzResourceForLiveOrErasedTenant, h.showCertificate)
+		h.authzResourceForLiveOrErasedTenant, h.showDataDestructionCertificate)
 
 	const exportPath = "/tenants/{tenant}/export"
 	export := get("export-tenant", exportPath, "Download all data of a tenant as a tar archive that is encrypted to an age key")
@@ -66,7 +66,7 @@ func (h *erasureHandlers) register(api *API) {
 // authzResourceForTenantRead, it also accepts a tenant that has been erased.
 func (h *erasureHandlers) authzResourceForLiveOrErasedTenant(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
 	resource, err := h.authzResourceForTenant(in.Tenant)
-	if _, ok := h.view().Erasure(bulkhead.TenantID(in.Tenant)); ok {
+	if _, ok := h.stateSnapshot().Erasure(bulkhead.TenantID(in.Tenant)); ok {
 		return resource, nil
 	}
 	return resource, err
@@ -77,7 +77,7 @@ func (h *erasureHandlers) authzResourceForErase(_ context.Context, in *tenantBod
 	resource.Platform = true
 	resource.After = in.Body
 	if err == nil {
-		resource.Before = countErasureData(h.view(), bulkhead.TenantID(in.Tenant))
+		resource.Before = countDataAffectedByErasure(h.stateSnapshot(), bulkhead.TenantID(in.Tenant))
 	}
 
 	// Check the export's encryption key first, so that the error does not reveal whether the tenant exists.
@@ -113,7 +113,7 @@ func (h *erasureHandlers) eraseTenant(ctx context.Context, in *tenantBodyInput[w
 	}
 	started, ok := result.(command.Erasure)
 	if !ok {
-		started, _ = h.view().Erasure(tenant)
+		started, _ = h.stateSnapshot().Erasure(tenant)
 	}
 	caller.SetAuditAfter(map[string]any{"id": started.ID, "step": started.Step, "keys_revoked": started.KeysRevoked})
 	return respond(toWireErasure(&started)), nil
@@ -122,7 +122,7 @@ func (h *erasureHandlers) eraseTenant(ctx context.Context, in *tenantBodyInput[w
 func (h *erasureHandlers) authzResourceForCancel(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
 	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Platform = true
-	if current, ok := h.view().Erasure(bulkhead.TenantID(in.Tenant)); ok {
+	if current, ok := h.stateSnapshot().Erasure(bulkhead.TenantID(in.Tenant)); ok {
 		resource.Before = map[string]string{"id": current.ID, "step": current.Step}
 	}
 	return resource, err
@@ -130,7 +130,7 @@ func (h *erasureHandlers) authzResourceForCancel(_ context.Context, in *tenantWr
 
 func (h *erasureHandlers) cancelErasure(ctx context.Context, in *tenantWriteInput) (*noContent, error) {
 	tenant := bulkhead.TenantID(in.Tenant)
-	current, ok := h.view().Erasure(tenant)
+	current, ok := h.stateSnapshot().Erasure(tenant)
 	if !ok {
 		return nil, problem.New(http.StatusNotFound, bulkhead.CodeErasureNotFound, "the tenant is not being erased")
 	}
@@ -140,7 +140,7 @@ func (h *erasureHandlers) cancelErasure(ctx context.Context, in *tenantWriteInpu
 }
 
 func (h *erasureHandlers) authzResourceForLegalHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant]) (authz.Resource, error) {
-	reason, isHeld := h.view().LegalHold(bulkhead.TenantID(in.Tenant))
+	reason, isHeld := h.stateSnapshot().LegalHold(bulkhead.TenantID(in.Tenant))
 	resource, err := h.authzResourceForTenant(in.Tenant)
 	resource.Platform = true
 	resource.Before = map[string]any{"hold": isHeld, "reason": reason}
@@ -154,24 +154,24 @@ func (h *erasureHandlers) setLegalHold(ctx context.Context, in *tenantBodyInput[
 	if _, err := h.commitCommand(ctx, "hold tenant", in.commandID, cmd); err != nil {
 		return nil, err
 	}
-	return respond(erasureStatus(h.view(), tenant)), nil
+	return respond(erasureStatus(h.stateSnapshot(), tenant)), nil
 }
 
 func (h *erasureHandlers) showErasure(_ context.Context, in *tenantReadInput) (*response[wire.ErasureStatus], error) {
-	return respond(erasureStatus(h.view(), bulkhead.TenantID(in.Tenant))), nil
+	return respond(erasureStatus(h.stateSnapshot(), bulkhead.TenantID(in.Tenant))), nil
 }
 
 func (h *erasureHandlers) listErasures(context.Context, *noInput) (*response[wire.Erasures], error) {
 	erasures := []wire.Erasure{}
-	for _, stored := range h.view().Erasures() {
+	for _, stored := range h.stateSnapshot().Erasures() {
 		erasures = append(erasures, toWireErasure(&stored))
 	}
 	return respond(wire.Erasures{Erasures: erasures}), nil
 }
 
-func (h *erasureHandlers) showCertificate(_ context.Context, in *tenantReadInput) (*response[wire.Certificate], error) {
+func (h *erasureHandlers) showDataDestructionCertificate(_ context.Context, in *tenantReadInput) (*response[wire.Certificate], error) {
 	tenant := bulkhead.TenantID(in.Tenant)
-	stored, ok := h.view().Erasure(tenant)
+	stored, ok := h.stateSnapshot().Erasure(tenant)
 	if !ok || len(stored.Certificate) == 0 {
 		return nil, problem.New(http.StatusNotFound, bulkhead.CodeCertificateNotFound, "there is no certificate: the tenant is not erased")
 	}
@@ -185,7 +185,7 @@ func (h *erasureHandlers) showCertificate(_ context.Context, in *tenantReadInput
 
 // erasureStatus returns how much data a tenant has and the progress of its erasure, if any.
 func erasureStatus(view *state.View, tenant bulkhead.TenantID) wire.ErasureStatus {
-	status := wire.ErasureStatus{Tenant: tenant, Extent: countErasureData(view, tenant)}
+	status := wire.ErasureStatus{Tenant: tenant, Extent: countDataAffectedByErasure(view, tenant)}
 	status.Hold, _ = view.LegalHold(tenant)
 	_, status.Exists = view.Tenant(tenant)
 	if status.Exists {
@@ -197,8 +197,8 @@ func erasureStatus(view *state.View, tenant bulkhead.TenantID) wire.ErasureStatu
 	return status
 }
 
-// countErasureData counts the data of a tenant that an erasure destroys or keeps.
-func countErasureData(view *state.View, id bulkhead.TenantID) wire.ErasureExtent {
+// countDataAffectedByErasure counts the data of a tenant that an erasure destroys or keeps.
+func countDataAffectedByErasure(view *state.View, id bulkhead.TenantID) wire.ErasureExtent {
 	extent := wire.ErasureExtent{Nodes: []string{}}
 	if tenant, ok := view.Tenant(id); ok {
 		extent.Requests = tenant.TreeSize

@@ -44,7 +44,7 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 		return nil, huma.Error501NotImplemented("this node cannot export tenants")
 	}
 	tenant := bulkhead.TenantID(in.Tenant)
-	if current, ok := h.view().Erasure(tenant); ok && isErasureStepDestroyingData(current.Step) {
+	if current, ok := h.stateSnapshot().Erasure(tenant); ok && isErasureStepDestroyingData(current.Step) {
 		return nil, problem.New(http.StatusConflict, bulkhead.CodeErasureInProgress,
 			"the tenant's data is being destroyed and can no longer be exported")
 	}
@@ -109,7 +109,7 @@ func (h *erasureHandlers) confirmExport(ctx context.Context, in *tenantBodyInput
 		return nil, problem.InvalidParam("sha256", "is not hexadecimal")
 	}
 	tenant := bulkhead.TenantID(in.Tenant)
-	current, ok := h.view().Erasure(tenant)
+	current, ok := h.stateSnapshot().Erasure(tenant)
 	if !ok || current.Recipient == "" {
 		return nil, problem.New(http.StatusConflict, bulkhead.CodeExportNotRequested, "no erasure of the tenant is waiting for an export")
 	}

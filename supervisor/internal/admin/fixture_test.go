@@ -459,8 +459,8 @@ func (f *fixture) stateHash() [32]byte {
 	return sum
 }
 
-// takeEventSummaries returns a sorted "LOG PHASE ACTION RESULT" line for each audit event since the last call.
-func (f *fixture) takeEventSummaries() []string {
+// takeAuditEventSummaries returns a sorted "LOG PHASE ACTION RESULT" line for each audit event since the last call.
+func (f *fixture) takeAuditEventSummaries() []string {
 	var lines []string
 	for _, event := range f.AuditRecorder.TakeEvents() {
 		lines = append(lines, fmt.Sprintf("%s %s %s %s", event.Log, event.Phase, event.Action, event.Result))
@@ -469,17 +469,17 @@ func (f *fixture) takeEventSummaries() []string {
 	return lines
 }
 
-// checkAuditEvents compares the result of takeEventSummaries with want.
+// checkAuditEvents compares the result of takeAuditEventSummaries with want.
 func (f *fixture) checkAuditEvents(want ...string) {
 	f.t.Helper()
-	if got := f.takeEventSummaries(); !slices.Equal(got, want) {
+	if got := f.takeAuditEventSummaries(); !slices.Equal(got, want) {
 		f.t.Errorf("audit events = %q, want %q", got, want)
 	}
 }
 
-// checkAwaitedTenants checks that, since the last call, the API has waited for a change to take effect in
+// checkAPIWaitedForConfigOfTenants checks that, since the last call, the API has waited for a change to take effect in
 // exactly the given tenants.
-func (f *fixture) checkAwaitedTenants(want ...bulkhead.TenantID) {
+func (f *fixture) checkAPIWaitedForConfigOfTenants(want ...bulkhead.TenantID) {
 	f.t.Helper()
 	if got := f.Cluster.Awaited(); !slices.Equal(got, want) {
 		f.t.Errorf("awaited tenants = %v, want %v", got, want)
@@ -520,8 +520,8 @@ func (f *fixture) routesByOperation() map[string]string {
 	return routes
 }
 
-// successfulRequestReceipt returns the usage record of a request that has just been served.
-func successfulRequestReceipt(tenant bulkhead.TenantID, env string) receipt.Receipt {
+// successfulRequestUsageRecord returns the usage record of a request that has just been served.
+func successfulRequestUsageRecord(tenant bulkhead.TenantID, env string) receipt.Receipt {
 	now := time.Now()
 	return receipt.Receipt{
 		Request: bulkhead.NewRequestID(now), Attempt: 1, Final: true,

@@ -18,7 +18,7 @@ import (
 
 // grantHandlers serves the operations on grants, with which a tenant's owner gives a user time-limited
 // access to the tenant's request log.
-type grantHandlers struct{ *base }
+type grantHandlers struct{ *handlerBase }
 
 func (h *grantHandlers) register(api *API) {
 	const grants = "/tenants/{tenant}/grants"
@@ -72,7 +72,7 @@ func (h *grantHandlers) createGrant(ctx context.Context, in *tenantBodyInput[wir
 func (h *grantHandlers) listGrants(_ context.Context, in *tenantReadInput) (*response[wire.Grants], error) {
 	now := time.Now()
 	grants := []wire.Grant{}
-	for _, grant := range h.view().Grants(bulkhead.TenantID(in.Tenant)) {
+	for _, grant := range h.stateSnapshot().Grants(bulkhead.TenantID(in.Tenant)) {
 		grants = append(grants, toWireGrant(&grant, now))
 	}
 	slices.SortStableFunc(grants, func(a, b wire.Grant) int { return b.CreatedAt.Compare(a.CreatedAt) })
@@ -108,7 +108,7 @@ func (h *grantHandlers) revokeGrant(ctx context.Context, in *revokeGrantInput) (
 }
 
 func (h *grantHandlers) findGrant(tenant bulkhead.TenantID, id string) (command.AccessGrant, bool) {
-	for _, grant := range h.view().Grants(tenant) {
+	for _, grant := range h.stateSnapshot().Grants(tenant) {
 		if grant.ID == id {
 			return grant, true
 		}

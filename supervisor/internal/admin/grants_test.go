@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	grantsPath  = "/tenants/acme/grants"
-	testLogPath = "/logs?tenant=acme&env=test"
+	grantsPath            = "/tenants/acme/grants"
+	testEnvRequestLogPath = "/logs?tenant=acme&env=test"
 )
 
 // testEnvGrant gives the platform administrator access to the request log of acme's test environment. The
@@ -29,27 +29,27 @@ func createTestEnvGrant(f *fixture) wire.Grant {
 
 func TestPlatformAdminReadsTenantLogsOnlyWithAnAccessGrantAndAReason(t *testing.T) {
 	f := newMultiTenantFixture(t).withToken(platformAdmin)
-	f.CommitReceipts(t, successfulRequestReceipt("acme", "prod"), successfulRequestReceipt("acme", "test"))
-	f.expect(403, "GET", testLogPath, nil)
+	f.CommitReceipts(t, successfulRequestUsageRecord("acme", "prod"), successfulRequestUsageRecord("acme", "test"))
+	f.expect(403, "GET", testEnvRequestLogPath, nil)
 	f.expect(403, "POST", grantsPath, testEnvGrant)
 
 	createTestEnvGrant(f)
 	f.expect(403, "GET", "/logs?tenant=acme", nil)
 	f.expect(403, "GET", "/logs?tenant=acme&env=prod", nil)
-	f.withToken(userWithoutRole).expect(404, "GET", testLogPath, nil)
-	f.withReason("").expect(422, "GET", testLogPath, nil).mustContain(`"reason_required"`)
+	f.withToken(userWithoutRole).expect(404, "GET", testEnvRequestLogPath, nil)
+	f.withReason("").expect(422, "GET", testEnvRequestLogPath, nil).mustContain(`"reason_required"`)
 
-	if log := f.get(testLogPath).body; strings.Count(log, "\n") != 1 || !strings.Contains(log, `"env":"test"`) {
+	if log := f.get(testEnvRequestLogPath).body; strings.Count(log, "\n") != 1 || !strings.Contains(log, `"env":"test"`) {
 		t.Errorf("got log:\n%s\nwant only the request in the test environment", log)
 	}
 }
 
-func TestUseOfAGrantIsRecordedInTheTenantsAuditLog(t *testing.T) {
+func TestReadingLogsWithTemporaryAccessGrantIsRecordedInTenantsAuditLog(t *testing.T) {
 	const reason = "incident 8: grüße"
 	f := newMultiTenantFixture(t)
 	grant := createTestEnvGrant(f)
 	f.clearRecordedEventsAndCalls()
-	f.withToken(platformAdmin).withReason(reason).get(testLogPath + "&model=fast")
+	f.withToken(platformAdmin).withReason(reason).get(testEnvRequestLogPath + "&model=fast")
 
 	events := f.AuditRecorder.TakeEvents()
 	if len(events) != 1 {
@@ -68,20 +68,20 @@ func TestUseOfAGrantIsRecordedInTheTenantsAuditLog(t *testing.T) {
 	}
 }
 
-func TestRevokingAGrantEndsAccessAndOpenStreams(t *testing.T) {
+func TestRevokingALogAccessGrantDeniesReadsAndAbortsOpenLogStreams(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	grant := createTestEnvGrant(f)
 	f.clearRecordedEventsAndCalls()
 
 	followed := make(chan response, 1)
-	go func() { followed <- f.withToken(platformAdmin).do("GET", testLogPath+"&follow=true", nil) }()
+	go func() { followed <- f.withToken(platformAdmin).do("GET", testEnvRequestLogPath+"&follow=true", nil) }()
 	testbed.Eventually(t, "the stream to be audited", func() bool { return len(f.AuditRecorder.TakeEvents()) > 0 })
 
 	f.withToken(acmeOwner).expect(204, "DELETE", grantsPath+"/"+grant.ID, nil)
 	if resp := <-followed; !resp.aborted {
 		t.Errorf("the stream ended with %v, want an aborted connection", resp)
 	}
-	f.withToken(platformAdmin).expect(403, "GET", testLogPath, nil)
+	f.withToken(platformAdmin).expect(403, "GET", testEnvRequestLogPath, nil)
 
 	var list wire.Grants
 	f.withToken(tenantAuditor).get(grantsPath).decode(&list)
@@ -92,7 +92,7 @@ func TestRevokingAGrantEndsAccessAndOpenStreams(t *testing.T) {
 	f.withToken(acmeOwner).expect(404, "DELETE", grantsPath+"/grant_none", nil)
 }
 
-func TestInvalidGrantsAreRejected(t *testing.T) {
+func TestInvalidRequestsToGrantLogAccessAreRejected(t *testing.T) {
 	f := newMultiTenantFixture(t).withToken(acmeOwner)
 	for name, req := range map[string]wire.CreateGrant{
 		"31 days":             {To: "a@b.example", Reason: "x", ExpiresIn: int64((31 * day).Seconds())},

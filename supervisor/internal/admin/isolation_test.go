@@ -71,7 +71,7 @@ func tenantAndKeyNamesIn(f *fixture, body string) string {
 	return strings.Join(found, " ")
 }
 
-func TestUnfilteredListsContainOnlyVisibleObjectsAndKeys(t *testing.T) {
+func TestObjectAndAPIKeyListsContainOnlyWhatTheCallerMaySee(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	tests := []struct{ token, objects, keys string }{
 		{platformAdmin, "acme globex spare", "acme globex prod-key test-key personal-key globex-key"},
@@ -100,8 +100,8 @@ func TestUnfilteredListsContainOnlyVisibleObjectsAndKeys(t *testing.T) {
 
 func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
 	f := newMultiTenantFixture(t)
-	f.CommitReceipts(t, successfulRequestReceipt("acme", "prod"))
-	f.CommitReceipts(t, successfulRequestReceipt("globex", "prod"))
+	f.CommitReceipts(t, successfulRequestUsageRecord("acme", "prod"))
+	f.CommitReceipts(t, successfulRequestUsageRecord("globex", "prod"))
 
 	for token, want := range map[string][]string{
 		platformAdmin:    {"acme", "globex"},
@@ -132,7 +132,7 @@ func TestUsageReportContainsOnlyVisibleTenants(t *testing.T) {
 
 // The stream reports how many tenants it left out because of its row limit. That count must not include tenants that
 // are hidden from the caller.
-func TestActivityStreamContainsOnlyVisibleTenants(t *testing.T) {
+func TestLiveUsageStreamContainsOnlyTenantsVisibleToCaller(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	for token, want := range map[string]string{
 		platformAdmin:    "[acme globex] and 1 more",
@@ -156,7 +156,7 @@ func TestBillingListsContainOnlyVisibleTenants(t *testing.T) {
 	f := newMultiTenantFixture(t)
 	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
 		f.apply(fmt.Sprintf("kind: PriceBook\nmetadata: {name: default, tenant: %s}\nspec: {currency: USD, prices: []}\n", tenant))
-		f.CommitReceipts(t, unknownCostReceipt(tenant))
+		f.CommitReceipts(t, usageRecordWithUnknownCost(tenant))
 		f.propose(&command.SetAlerts{Alerts: []command.Alert{throttlingAlert(tenant)}})
 	}
 	requireNoError(t, f.Archive.ClosePeriods(t.Context(), time.Now()))

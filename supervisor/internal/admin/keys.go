@@ -18,16 +18,16 @@ import (
 	"go.uber.org/zap"
 )
 
-// defaultRotationOverlap is how long a rotated key stays valid by default, which leaves time to roll out its
+// defaultRotatedKeyGracePeriod is how long a rotated key stays valid by default, which leaves time to roll out its
 // successor.
-const defaultRotationOverlap = 24 * time.Hour
+const defaultRotatedKeyGracePeriod = 24 * time.Hour
 
 // keyIDPrefix starts the ID of every API key.
 const keyIDPrefix = "key_"
 
 // keyHandlers serves the operations on API keys.
 type keyHandlers struct {
-	*base
+	*handlerBase
 	usage             Usage
 	linkAuditThrottle invalidLinkAuditThrottle
 }
@@ -50,7 +50,7 @@ func (h *keyHandlers) register(api *API) {
 	registerOperation(api, post("unwrap-key", "/unwrap", "Exchange the token of a one-time link for its key; needs no other credential"),
 		h.authzResourceForOneTimeLink, h.redeemOneTimeLink)
 	registerOperation(api, post("pass-launch", "/launches", "Record that a project passed the launch check, which allows long-lived keys"),
-		h.authzResourceForLaunchCheck, h.recordLaunchCheck)
+		h.authzResourceForReadinessCheck, h.recordPassedReadinessCheck)
 	registerOperation(api, get("list-keys", "/keys", "List keys"),
 		h.authzResourceFuncForList("keys"), h.listKeys)
 	registerOperation(api, get("key-rotations", "/keys/rotations", "List rotated keys that are still valid, and whether they are in use"),
@@ -86,7 +86,7 @@ func (h *keyHandlers) authzResourceForKeyID(id string) (authz.Resource, error) {
 	}
 
 	resource := authz.Resource{Object: "Key " + id, NotFound: keyNotFound(id)}
-	view := h.view()
+	view := h.stateSnapshot()
 	key, ok := view.Key(bulkhead.KeyID(id))
 	if !ok {
 		return resource, resource.NotFound
@@ -123,7 +123,7 @@ func (h *keyHandlers) authzResourceForCreate(ctx context.Context, in *bodyInput[
 
 func (h *keyHandlers) createKey(ctx context.Context, in *bodyInput[wire.CreateKey]) (*response[wire.KeyCreated], error) {
 	req := &in.Body
-	key, err := buildKey(h.view(), authz.CallerFrom(ctx).Principal, req, time.Now())
+	key, err := buildKey(h.stateSnapshot(), authz.CallerFrom(ctx).Principal, req, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func deriveKeyID(commandID string) bulkhead.KeyID {
 // with commandID has already created its key.
 func (h *keyHandlers) generateSecret(commandID string, key *command.Key) (string, error) {
 	key.ID = deriveKeyID(commandID)
-	if _, exists := h.view().Key(key.ID); exists {
+	if _, exists := h.stateSnapshot().Key(key.ID); exists {
 		return "", problem.New(http.StatusConflict, bulkhead.CodeKeyExists,
 			fmt.Sprintf("this request already created %s, and its secret cannot be shown again; revoke it and create another", key.ID))
 	}
@@ -181,7 +181,7 @@ func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*respo
 		req = *in.Body
 	}
 	principal := authz.CallerFrom(ctx).Principal
-	view := h.view()
+	view := h.stateSnapshot()
 	now := time.Now()
 
 	old, ok := view.Key(bulkhead.KeyID(in.ID))
@@ -203,7 +203,7 @@ func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*respo
 		successor.Owner = req.Owner
 	}
 
-	lifetime, err := replacementKeyLifetime(effectiveSettings(view, old.Tenant, old.Project, old.Env), &old)
+	lifetime, err := replacementKeyLifetime(effectiveEnvironmentSettings(view, old.Tenant, old.Project, old.Env), &old)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +228,7 @@ func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*respo
 func rotatedKeyExpiry(now time.Time, overlapSeconds *int64) time.Time {
 	switch {
 	case overlapSeconds == nil:
-		return now.Add(defaultRotationOverlap)
+		return now.Add(defaultRotatedKeyGracePeriod)
 	case *overlapSeconds == 0:
 		return now.Add(-time.Minute)
 	}
@@ -240,7 +240,7 @@ func rotatedKeyExpiry(now time.Time, overlapSeconds *int64) time.Time {
 func (h *keyHandlers) respondWithSecretOrLink(
 	ctx context.Context, commandID string, key *command.Key, secret string, wrapSeconds int64,
 ) (*response[wire.KeyCreated], error) {
-	view := h.view()
+	view := h.stateSnapshot()
 	if stored, ok := view.Key(key.ID); ok {
 		key = &stored // The state machine has filled in defaults.
 	}
@@ -277,12 +277,12 @@ func (h *keyHandlers) revokeKey(ctx context.Context, in *keyInput) (*response[wi
 }
 
 func (h *keyHandlers) suspendKey(ctx context.Context, in *keyInput) (*response[wire.Key], error) {
-	key, _ := h.view().Key(bulkhead.KeyID(in.ID))
+	key, _ := h.stateSnapshot().Key(bulkhead.KeyID(in.ID))
 	return h.updateKey(ctx, in, "suspend key", &command.SetSuspended{Tenant: key.Tenant, Key: key.ID, Suspended: true})
 }
 
 func (h *keyHandlers) resumeKey(ctx context.Context, in *keyInput) (*response[wire.Key], error) {
-	key, _ := h.view().Key(bulkhead.KeyID(in.ID))
+	key, _ := h.stateSnapshot().Key(bulkhead.KeyID(in.ID))
 	return h.updateKey(ctx, in, "resume key", &command.SetSuspended{Tenant: key.Tenant, Key: key.ID, Suspended: false})
 }
 
@@ -291,9 +291,9 @@ func (h *keyHandlers) updateKey(ctx context.Context, in *keyInput, action string
 	if _, err := h.commitCommand(ctx, action, in.commandID, cmd); err != nil {
 		return nil, err
 	}
-	view := h.view()
+	view := h.stateSnapshot()
 	key, _ := view.Key(bulkhead.KeyID(in.ID))
-	if err := h.awaitEnforced(ctx, action, key.Tenant); err != nil {
+	if err := h.awaitTenantConfigOnAllNodes(ctx, action, key.Tenant); err != nil {
 		return nil, err
 	}
 
@@ -302,13 +302,13 @@ func (h *keyHandlers) updateKey(ctx context.Context, in *keyInput, action string
 	return respond(out), nil
 }
 
-func (h *keyHandlers) authzResourceForLaunchCheck(_ context.Context, in *bodyInput[wire.Launch]) (authz.Resource, error) {
+func (h *keyHandlers) authzResourceForReadinessCheck(_ context.Context, in *bodyInput[wire.Launch]) (authz.Resource, error) {
 	resource, err := h.authzResourceForTenant(string(in.Body.Tenant))
 	resource.Object = "Project " + string(in.Body.Tenant) + "/" + in.Body.Project
 	return resource, err
 }
 
-func (h *keyHandlers) recordLaunchCheck(ctx context.Context, in *bodyInput[wire.Launch]) (*noContent, error) {
+func (h *keyHandlers) recordPassedReadinessCheck(ctx context.Context, in *bodyInput[wire.Launch]) (*noContent, error) {
 	cmd := &command.RecordLaunchCheck{Tenant: in.Body.Tenant, Project: in.Body.Project}
 	_, err := h.commitCommand(ctx, "record launch check", in.commandID, cmd)
 	return nil, err

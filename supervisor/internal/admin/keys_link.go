@@ -57,7 +57,7 @@ func (h *keyHandlers) authzResourceForOneTimeLink(_ context.Context, in *bodyInp
 	if err != nil {
 		return authz.Resource{InvalidCredential: true}, errInvalidLink
 	}
-	view := h.view()
+	view := h.stateSnapshot()
 	key, ok := view.Key(bulkhead.KeyID(link.KeyID()))
 	if !ok {
 		return authz.Resource{InvalidCredential: true}, errInvalidLink

@@ -170,7 +170,7 @@ func TestRevokingAnAPIKeyInvalidatesItsOneTimeRetrievalLink(t *testing.T) {
 	f.redeemOneTimeLink(404, created.LinkToken)
 }
 
-func TestRotationCanDeliverTheNewKeyThroughALink(t *testing.T) {
+func TestAPIKeyRotationCanDeliverTheNewKeyThroughAOneTimeLink(t *testing.T) {
 	f := newAcmeFixture(t)
 	old := f.createKey(keyRequestWithOneTimeLink())
 	successor := f.rotateKey(old.ID, wire.RotateKey{WrapSeconds: 60})

@@ -24,7 +24,7 @@ func forEachVisibleKey(ctx context.Context, view *state.View, tenantFilter strin
 }
 
 func (h *keyHandlers) listKeys(ctx context.Context, in *tenantFilterInput) (*response[wire.Keys], error) {
-	view := h.view()
+	view := h.stateSnapshot()
 	keys := []wire.Key{}
 	forEachVisibleKey(ctx, view, in.Tenant, func(key *command.Key) {
 		keys = append(keys, toWireKey(view, key))
@@ -70,7 +70,7 @@ func isKeyActive(key *command.Key, now time.Time) bool {
 
 // listRotations returns the rotated and imported keys that are still active, ordered by expiry.
 func (h *keyHandlers) listRotations(ctx context.Context, in *tenantFilterInput) (*response[wire.Rotations], error) {
-	view := h.view()
+	view := h.stateSnapshot()
 	now := time.Now()
 	rotations := []wire.Rotation{}
 	forEachVisibleKey(ctx, view, in.Tenant, func(key *command.Key) {
@@ -122,7 +122,7 @@ func (h *keyHandlers) countRequestsSinceRotation(view *state.View, rotations []w
 		rotation := &rotations[i]
 		if rotation.InUse && rotation.Successor != "" {
 			inUse[string(rotation.ID)] = rotation
-			query.From = min(query.From, rotationDay(view, rotation))
+			query.From = min(query.From, keyRotationDate(view, rotation))
 			query.AllowedTenants = append(query.AllowedTenants, rotation.Tenant)
 		}
 	}
@@ -138,15 +138,15 @@ func (h *keyHandlers) countRequestsSinceRotation(view *state.View, rotations []w
 	}
 	for i := range rows {
 		keyID, day := rows[i].Values[0], rows[i].Values[1]
-		if rotation, ok := inUse[keyID]; ok && day >= rotationDay(view, rotation) {
+		if rotation, ok := inUse[keyID]; ok && day >= keyRotationDate(view, rotation) {
 			rotation.RequestsSince += rows[i].Requests
 		}
 	}
 	return nil
 }
 
-// rotationDay returns the date of a rotation in the tenant's time zone.
-func rotationDay(view *state.View, rotation *wire.Rotation) string {
+// keyRotationDate returns the date of a rotation in the tenant's time zone.
+func keyRotationDate(view *state.View, rotation *wire.Rotation) string {
 	return rotation.RotatedAt.In(ledger.TimeZone(view, rotation.Tenant)).Format(time.DateOnly)
 }
 

@@ -93,7 +93,7 @@ func (h *keyHandlers) authzResourceForRevokeKeys(_ context.Context, in *bodyInpu
 // revoked keys, followed by the kept ones. If it fails midway, it can be repeated.
 func (h *keyHandlers) revokeKeys(ctx context.Context, in *bodyInput[wire.RevokeKeys]) (*response[wire.RevokedKeys], error) {
 	req := &in.Body
-	plan, err := planRevocation(h.view(), req)
+	plan, err := planRevocation(h.stateSnapshot(), req)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (h *keyHandlers) revokeKeys(ctx context.Context, in *bodyInput[wire.RevokeK
 		return nil, err
 	}
 
-	view := h.view()
+	view := h.stateSnapshot()
 	for i, id := range slices.Concat(plan.keysToRevoke, plan.keysToKeep) {
 		key, ok := view.Key(id)
 		if !ok {
@@ -133,5 +133,5 @@ func (h *keyHandlers) executeRevocation(ctx context.Context, in *bodyInput[wire.
 			return err
 		}
 	}
-	return h.awaitEnforced(ctx, "revoke keys", in.Body.Tenant)
+	return h.awaitTenantConfigOnAllNodes(ctx, "revoke keys", in.Body.Tenant)
 }

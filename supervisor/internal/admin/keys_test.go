@@ -95,21 +95,21 @@ func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	if err := apikey.ParseKey([]byte(key.Key)); err != nil || !strings.HasPrefix(string(key.ID), "key_") {
 		t.Fatalf("key %+v is malformed: %v", key, err)
 	}
-	f.checkAwaitedTenants("acme")
+	f.checkAPIWaitedForConfigOfTenants("acme")
 
 	next := f.rotateKey(key.ID, nil)
 	old, successor := f.storedKey(key.ID), f.storedKey(next.ID)
 	if next.Key == key.Key || old.RevokedAt != 0 || successor.Account != "bot" || successor.Owner != "dev@acme.example" {
 		t.Errorf("rotated %+v to %+v", old, successor)
 	}
-	f.checkAwaitedTenants("acme")
+	f.checkAPIWaitedForConfigOfTenants("acme")
 
 	var revoked wire.Key
 	f.expect(200, "POST", keyPath(key.ID, "revoke"), nil).decode(&revoked)
 	if revoked.RevokedAt.IsZero() {
 		t.Errorf("revoked key = %+v, want a revocation time", revoked)
 	}
-	f.checkAwaitedTenants("acme")
+	f.checkAPIWaitedForConfigOfTenants("acme")
 	f.expect(200, "POST", keyPath(key.ID, "revoke"), nil)
 	f.expect(409, "POST", keyPath(key.ID, "rotate"), nil)
 	f.expect(404, "POST", "/keys/key_none/revoke", nil)
@@ -285,7 +285,7 @@ func TestKeyRotationCopiesRestrictionsAndKeepsOldKeyValidForGracePeriod(t *testi
 	}
 }
 
-func TestRotationListShowsWhetherOldKeysAreStillUsed(t *testing.T) {
+func TestListOfRotatedAPIKeysShowsWhetherOldKeysAreStillUsed(t *testing.T) {
 	f := newKeyFixture(t, 0)
 	listRotations := func(query string) []wire.Rotation {
 		var list wire.Rotations
@@ -356,7 +356,7 @@ func TestRevokingAUsersKeysLeavesServiceKeysValidAndListsThem(t *testing.T) {
 	if got := revoke(acmeOwner, byOwner); !slices.Equal(got, []string{"test revoked", "test revoked", "prod kept"}) {
 		t.Errorf("revocation by owner: %q", got)
 	}
-	f.checkAwaitedTenants("acme")
+	f.checkAPIWaitedForConfigOfTenants("acme")
 	if got := revoke(admintest.Token, byOwner); !slices.Equal(got, []string{"prod kept"}) {
 		t.Errorf("repeated revocation by owner: %q", got)
 	}

@@ -42,14 +42,14 @@ func buildKey(view *state.View, creator access.Principal, req *wire.CreateKey, n
 	if err != nil {
 		return command.Key{}, err
 	}
-	expiry, err := newKeyExpiry(effectiveSettings(view, req.Tenant, req.Project, req.Env), req, now)
+	expiry, err := newKeyExpiry(effectiveEnvironmentSettings(view, req.Tenant, req.Project, req.Env), req, now)
 	if err != nil {
 		return command.Key{}, err
 	}
 
 	isTrialKey := !expiry.IsZero() && !expiry.After(now.Add(wire.TrialKeyLifetime+clockSkewAllowance))
 	if !isTrialKey {
-		if err := requireLaunchCheck(view, req); err != nil {
+		if err := requirePassedReadinessCheck(view, req); err != nil {
 			return command.Key{}, err
 		}
 	}
@@ -167,9 +167,9 @@ func availableModels(view *state.View, tenant bulkhead.TenantID) []string {
 	return names
 }
 
-// requireLaunchCheck returns an error if the key's environment requires the launch check (the readiness test run
+// requirePassedReadinessCheck returns an error if the key's environment requires the launch check (the readiness test run
 // by "bulkhead doctor --launch") and the key's project has not passed it.
-func requireLaunchCheck(view *state.View, req *wire.CreateKey) error {
+func requirePassedReadinessCheck(view *state.View, req *wire.CreateKey) error {
 	project, meta, ok := view.Object(manifest.Ref{Kind: manifest.KindProject, Tenant: req.Tenant, Name: req.Project})
 	if !ok || meta.LaunchedAt > 0 {
 		return nil
@@ -192,9 +192,9 @@ func defaultServiceName(view *state.View, req *wire.CreateKey) string {
 	return account.ServiceName(ref.Name)
 }
 
-// effectiveSettings returns the settings of an environment, restricted by the policies of the platform and
+// effectiveEnvironmentSettings returns the settings of an environment, restricted by the policies of the platform and
 // of the tenant.
-func effectiveSettings(view *state.View, tenant bulkhead.TenantID, project, env string) manifest.Settings {
+func effectiveEnvironmentSettings(view *state.View, tenant bulkhead.TenantID, project, env string) manifest.Settings {
 	var environment manifest.Environment
 	if spec, ok := storedSpec(view, manifest.Ref{Kind: manifest.KindProject, Tenant: tenant, Name: project}).(*manifest.Project); ok {
 		environment = spec.Environments[env]
@@ -211,7 +211,7 @@ func effectiveSettings(view *state.View, tenant bulkhead.TenantID, project, env 
 // than settings allow, it fails instead of shortening it, so that no key expires earlier than expected.
 func newKeyExpiry(settings manifest.Settings, req *wire.CreateKey, now time.Time) (time.Time, error) {
 	if req.Personal && !settings.PersonalKeys {
-		return time.Time{}, personalKeysForbidden(settings.Env)
+		return time.Time{}, personalKeysForbiddenError(settings.Env)
 	}
 
 	maxLifetime := settings.KeyLife(req.Personal) // 0 means unlimited.
@@ -238,7 +238,7 @@ func newKeyExpiry(settings manifest.Settings, req *wire.CreateKey, now time.Time
 // an imported key gets the maximum lifetime.
 func replacementKeyLifetime(settings manifest.Settings, old *command.Key) (time.Duration, error) {
 	if old.Personal && !settings.PersonalKeys {
-		return 0, personalKeysForbidden(settings.Env)
+		return 0, personalKeysForbiddenError(settings.Env)
 	}
 
 	maxLifetime := settings.KeyLife(old.Personal)
@@ -252,7 +252,7 @@ func replacementKeyLifetime(settings manifest.Settings, old *command.Key) (time.
 	return lifetime, nil
 }
 
-func personalKeysForbidden(env string) error {
+func personalKeysForbiddenError(env string) error {
 	return problem.New(http.StatusForbidden, bulkhead.CodePersonalKeysForbidden, "personal keys are not allowed in this environment: "+env)
 }
 

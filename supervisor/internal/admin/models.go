@@ -22,7 +22,7 @@ type Models interface {
 
 // modelHandlers serves the operations on hosted models and their weights.
 type modelHandlers struct {
-	*base
+	*handlerBase
 	models      Models
 	weightStore BlobStore
 }

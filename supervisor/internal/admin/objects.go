@@ -23,7 +23,7 @@ type Vault interface {
 
 // objectHandlers serves the operations that read and change the desired state.
 type objectHandlers struct {
-	*base
+	*handlerBase
 	vault Vault
 }
 
@@ -54,7 +54,7 @@ func (h *objectHandlers) listObjects(ctx context.Context, query *wire.ObjectsQue
 		return nil, err
 	}
 
-	view := h.view()
+	view := h.stateSnapshot()
 	objects := []manifest.Object{}
 	for _, object := range view.AllObjects() {
 		matches := matchesFilter(string(kind), object.Kind) &&
@@ -96,7 +96,7 @@ func (h *objectHandlers) authzResourceForDelete(ctx context.Context, in *deleteO
 	if err := checkWriteAccess(authz.CallerFrom(ctx), resource.Tenants, refs); err != nil {
 		return resource, err
 	}
-	if object, _, ok := h.view().Object(ref); ok {
+	if object, _, ok := h.stateSnapshot().Object(ref); ok {
 		resource.Before = withoutSecrets(object)
 	}
 	return resource, nil
@@ -109,7 +109,7 @@ func (h *objectHandlers) deleteObject(ctx context.Context, in *deleteObjectInput
 	}
 	refs := []manifest.Ref{ref}
 	_, err = h.commitAndAwaitEnforcement(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs},
-		affectedTenants(h.view(), refs)...)
+		affectedTenants(h.stateSnapshot(), refs)...)
 	return nil, err
 }
 

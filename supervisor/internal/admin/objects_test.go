@@ -39,5 +39,5 @@ func TestOnlyUnreferencedObjectsCanBeDeleted(t *testing.T) {
 
 	f.clearRecordedEventsAndCalls()
 	f.expect(204, "DELETE", "/objects?kind=Route&tenant=acme&name=org/fast", nil)
-	f.checkAwaitedTenants("acme")
+	f.checkAPIWaitedForConfigOfTenants("acme")
 }

@@ -25,7 +25,7 @@ const (
 	reasonOwnerless             = "ownerless"
 	reasonServiceAccountDeleted = "no_account"
 	reasonEnvironmentDeleted    = "no_environment"
-	reasonNoKeys                = "no_keys"
+	reasonNoActiveAPIKeys       = "no_keys"
 	reasonOwnedByUser           = "owned"
 )
 
@@ -33,30 +33,30 @@ const (
 // because it has not been used yet.
 const neverUsedGracePeriodDays = 7
 
-// orphanReportLimitations lists what the report of unused and ownerless resources cannot detect. Every report
+// unusedResourceReportCaveats lists what the report of unused and ownerless resources cannot detect. Every report
 // includes it, so that an empty one is not taken as proof that all is well.
-var orphanReportLimitations = []string{
+var unusedResourceReportCaveats = []string{
 	"whether an owner still works here: the gateway has no user directory; when a user leaves, " +
 		"run bulkhead key revoke --owner EMAIL, then bulkhead get orphans --owner EMAIL",
 	"requests of the last few seconds, which are not in the ledger yet",
 }
 
 // unusedResourceHandlers serves the report of unused and ownerless keys, service accounts and tenants.
-type unusedResourceHandlers struct{ *base }
+type unusedResourceHandlers struct{ *handlerBase }
 
 func (h *unusedResourceHandlers) register(api *API) {
 	registerOperation(api, get("list-orphans", "/orphans",
 		"List keys, service accounts and tenants that are unused or have no valid owner"),
-		h.describeOrphans, h.listOrphans)
+		h.authzResourceForUnusedReport, h.listUnusedResources)
 }
 
-func (h *unusedResourceHandlers) describeOrphans(ctx context.Context, query *wire.OrphansQuery) (authz.Resource, error) {
+func (h *unusedResourceHandlers) authzResourceForUnusedReport(ctx context.Context, query *wire.OrphansQuery) (authz.Resource, error) {
 	return h.authzResourceForListOrNotFound(ctx, query.Tenant, "orphans")
 }
 
-func (h *unusedResourceHandlers) listOrphans(ctx context.Context, query *wire.OrphansQuery) (*response[wire.Orphans], error) {
+func (h *unusedResourceHandlers) listUnusedResources(ctx context.Context, query *wire.OrphansQuery) (*response[wire.Orphans], error) {
 	now := time.Now()
-	finder := unusedResourceFinder{view: h.view(), now: now, unusedCutoff: now.AddDate(0, 0, -query.UnusedDays), orphans: []wire.Orphan{}}
+	finder := unusedResourceFinder{view: h.stateSnapshot(), now: now, unusedCutoff: now.AddDate(0, 0, -query.UnusedDays), reportEntries: []wire.Orphan{}}
 	for _, id := range finder.view.Tenants() {
 		tenant, _ := finder.view.Tenant(id)
 		if tenant.Erasing || !shouldListTenant(ctx, query.Tenant, id) {
@@ -69,7 +69,7 @@ func (h *unusedResourceHandlers) listOrphans(ctx context.Context, query *wire.Or
 		}
 	}
 
-	slices.SortStableFunc(finder.orphans, func(a, b wire.Orphan) int {
+	slices.SortStableFunc(finder.reportEntries, func(a, b wire.Orphan) int {
 		return cmp.Or(
 			cmp.Compare(a.Tenant, b.Tenant),
 			cmp.Compare(a.Kind, b.Kind),
@@ -77,16 +77,16 @@ func (h *unusedResourceHandlers) listOrphans(ctx context.Context, query *wire.Or
 			cmp.Compare(a.Name, b.Name),
 		)
 	})
-	return respond(wire.Orphans{Orphans: finder.orphans, UnusedDays: query.UnusedDays, NotChecked: orphanReportLimitations}), nil
+	return respond(wire.Orphans{Orphans: finder.reportEntries, UnusedDays: query.UnusedDays, NotChecked: unusedResourceReportCaveats}), nil
 }
 
 // unusedResourceFinder collects the unused and ownerless keys, service accounts and tenants in one snapshot of the
 // state.
 type unusedResourceFinder struct {
-	view         *state.View
-	now          time.Time
-	unusedCutoff time.Time // an item that was last used before this time counts as unused
-	orphans      []wire.Orphan
+	view          *state.View
+	now           time.Time
+	unusedCutoff  time.Time // an item that was last used before this time counts as unused
+	reportEntries []wire.Orphan
 }
 
 // accountName identifies a service account within a tenant.
@@ -95,7 +95,7 @@ type accountName struct{ project, name string }
 // addReportEntry adds item to the report of unused and ownerless resources, unless it was created too recently to be
 // reported for the given reason.
 func (f *unusedResourceFinder) addReportEntry(item wire.Orphan, reason, explanation, remedy string) {
-	isNotUsedYet := reason == reasonNeverUsed || reason == reasonNoKeys
+	isNotUsedYet := reason == reasonNeverUsed || reason == reasonNoActiveAPIKeys
 	isNew := item.CreatedAt.After(f.unusedCutoff) && item.CreatedAt.After(f.now.AddDate(0, 0, -neverUsedGracePeriodDays))
 	if isNotUsedYet && isNew {
 		return
@@ -104,7 +104,7 @@ func (f *unusedResourceFinder) addReportEntry(item wire.Orphan, reason, explanat
 	item.Reason = reason
 	item.Explanation = explanation
 	item.Remedy = remedy
-	f.orphans = append(f.orphans, item)
+	f.reportEntries = append(f.reportEntries, item)
 }
 
 // findUnusedInTenant adds a tenant's unused and ownerless keys and service accounts to the report, and also the tenant
@@ -169,7 +169,7 @@ func (f *unusedResourceFinder) checkKey(key *command.Key) {
 	if !manifest.ValidOwner(key.Owner) {
 		f.addReportEntry(item, reasonOwnerless, "its owner is not an email address", "create a key with an owner and "+revoke)
 	}
-	if reason, explanation := f.deletedKeyParentReason(key); reason != "" {
+	if reason, explanation := f.reasonIfKeyScopeWasDeleted(key); reason != "" {
 		f.addReportEntry(item, reason, explanation, revoke)
 	}
 
@@ -185,8 +185,8 @@ func (f *unusedResourceFinder) checkKey(key *command.Key) {
 	}
 }
 
-// deletedKeyParentReason returns a reason if the key's project, environment or service account no longer exists.
-func (f *unusedResourceFinder) deletedKeyParentReason(key *command.Key) (reason, explanation string) {
+// reasonIfKeyScopeWasDeleted returns a reason if the key's project, environment or service account no longer exists.
+func (f *unusedResourceFinder) reasonIfKeyScopeWasDeleted(key *command.Key) (reason, explanation string) {
 	projectRef := manifest.Ref{Kind: manifest.KindProject, Tenant: key.Tenant, Name: key.Project}
 	project, ok := storedSpec(f.view, projectRef).(*manifest.Project)
 	if !ok {
@@ -214,7 +214,7 @@ func (f *unusedResourceFinder) checkAccount(account *manifest.Object, hasActiveK
 	}
 	if !hasActiveKey {
 		remedy := fmt.Sprintf("bulkhead delete ServiceAccount %s --tenant %s --project %s", account.Name, account.Tenant, account.Project)
-		f.addReportEntry(item, reasonNoKeys, "it has no active key", remedy)
+		f.addReportEntry(item, reasonNoActiveAPIKeys, "it has no active key", remedy)
 	}
 }
 
@@ -229,7 +229,7 @@ func (f *unusedResourceFinder) checkTenant(tenant *state.Tenant, hasActiveKey bo
 
 	remedy := "ask " + tenant.Spec.Owner + ", then bulkhead tenant delete " + string(tenant.ID) + " --reason unused"
 	if !hasActiveKey {
-		f.addReportEntry(item, reasonNoKeys, "it has no active key", remedy)
+		f.addReportEntry(item, reasonNoActiveAPIKeys, "it has no active key", remedy)
 	}
 	switch {
 	case lastDay == "":

@@ -12,9 +12,9 @@ import (
 // ageWhenReportedAsUnused is an age at which a never-used object is reported as unused, because its first week has passed.
 const ageWhenReportedAsUnused = 8 * day
 
-// checkOrphans compares the reported unused and ownerless resources, formatted as "KIND TENANT NAME REASON", with
+// checkUnusedResourceReport compares the reported unused and ownerless resources, formatted as "KIND TENANT NAME REASON", with
 // want in any order.
-func checkOrphans(f *fixture, query string, want ...string) {
+func checkUnusedResourceReport(f *fixture, query string, want ...string) {
 	f.t.Helper()
 	var list wire.Orphans
 	f.get("/orphans" + query).decode(&list)
@@ -42,7 +42,7 @@ func createKeyExpiringIn(f *fixture, remaining time.Duration) wire.KeyCreated {
 	return f.createKey(req)
 }
 
-func TestOrphanReportListsUnusedKeysServiceAccountsAndTenants(t *testing.T) {
+func TestUnusedResourceReportListsKeysServiceAccountsAndTenants(t *testing.T) {
 	f := newKeyFixture(t, ageWhenReportedAsUnused)
 	idle := createKeyExpiringIn(f, time.Hour)
 	f.recordKeyUse(idle.ID, time.Now().Add(-100*day))
@@ -53,20 +53,20 @@ func TestOrphanReportListsUnusedKeysServiceAccountsAndTenants(t *testing.T) {
 	neverUsedKey := "Key acme " + string(neverUsed.ID) + " never_used"
 	inAcme := []string{neverUsedKey, "Key acme " + string(idle.ID) + " unused", "Tenant acme acme unused"}
 	inGlobex := []string{"ServiceAccount globex bot no_keys", "Tenant globex globex no_keys", "Tenant globex globex never_used"}
-	checkOrphans(f, "", slices.Concat(inAcme, inGlobex)...)
-	checkOrphans(f, "?tenant=acme", inAcme...)
-	checkOrphans(f.withToken(tenantAuditor), "", inAcme...)
-	checkOrphans(f, "?tenant=acme&unused_days=200", neverUsedKey)
+	checkUnusedResourceReport(f, "", slices.Concat(inAcme, inGlobex)...)
+	checkUnusedResourceReport(f, "?tenant=acme", inAcme...)
+	checkUnusedResourceReport(f.withToken(tenantAuditor), "", inAcme...)
+	checkUnusedResourceReport(f, "?tenant=acme&unused_days=200", neverUsedKey)
 
 	f.withToken(acmeUser).expect(403, "GET", "/orphans", nil)
 	f.withToken(acmeOwner).expect(404, "GET", "/orphans?tenant=globex", nil)
 	f.expect(422, "GET", "/orphans?unused_days=-1", nil)
 }
 
-func TestOrphanReportListsExpiredKeyAndTreatsItsAccountAsHavingNoKeys(t *testing.T) {
+func TestUnusedResourceReportListsExpiredKeyAndItsAccountAsHavingNoKeys(t *testing.T) {
 	f := newKeyFixture(t, ageWhenReportedAsUnused)
 	expired := createKeyExpiringIn(f, -time.Hour)
-	checkOrphans(f, "?tenant=acme",
+	checkUnusedResourceReport(f, "?tenant=acme",
 		"Key acme "+string(expired.ID)+" expired",
 		"ServiceAccount acme bot no_keys",
 		"Tenant acme acme no_keys",

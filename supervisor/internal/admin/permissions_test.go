@@ -14,19 +14,19 @@ import (
 // test the admin token may also read the tenants' request logs.
 var permissionMatrixTokens = []string{admintest.Token, platformAdmin, platformAuditor, acmeOwner, acmePowerUser, acmeUser, tenantAuditor, globexOwner, userWithoutRole}
 
-// verdict is the expected authorization outcome of a request, such as allowed or denied.
-type verdict byte
+// authzOutcome is the expected authorization outcome of a request, such as allowed or denied.
+type authzOutcome byte
 
 const (
-	allowed          verdict = 'A'
-	failsInHandler   verdict = 'F' // authorized, but the handler fails with a status other than 403
-	deniedByHandler  verdict = 'R' // authorized, but the handler responds with 403 because of the key's owner
-	denied           verdict = 'D' // 403
-	hiddenAsNotFound verdict = 'H' // 404, because the caller may not know that the tenant exists
-	unauthenticated  verdict = 'U' // 401
+	allowed          authzOutcome = 'A'
+	failsInHandler   authzOutcome = 'F' // authorized, but the handler fails with a status other than 403
+	deniedByHandler  authzOutcome = 'R' // authorized, but the handler responds with 403 because of the key's owner
+	denied           authzOutcome = 'D' // 403
+	hiddenAsNotFound authzOutcome = 'H' // 404, because the caller may not know that the tenant exists
+	unauthenticated  authzOutcome = 'U' // 401
 )
 
-func (v verdict) reachesHandler() bool {
+func (v authzOutcome) reachesHandler() bool {
 	return v == allowed || v == failsInHandler || v == deniedByHandler
 }
 
@@ -43,19 +43,19 @@ const (
 
 // The audit logs that can receive the events of a request.
 var (
-	platformLog              = []string{"platform"}
-	acmeLog                  = []string{"tenant/acme"}
+	platformAuditLog         = []string{"platform"}
+	acmeAuditLog             = []string{"tenant/acme"}
 	spareTenantAuditLog      = []string{"tenant/spare"}
 	platformAndAcmeAuditLogs = []string{"platform", "tenant/acme"}
 )
 
-// matrixRow is a request and its expected treatment for each caller.
-type matrixRow struct {
-	verdictPerCaller string // one verdict for each of permissionMatrixTokens
-	operation        string
-	audit            auditMode
-	auditLogs        []string
-	statusIfAllowed  int // expected HTTP status if the request is allowed
+// permissionTestCase is a request and its expected treatment for each caller.
+type permissionTestCase struct {
+	authzOutcomePerCaller string // one verdict for each of permissionMatrixTokens
+	operation             string
+	audit                 auditMode
+	auditLogs             []string
+	statusIfAllowed       int // expected HTTP status if the request is allowed
 
 	method, path, body string
 }
@@ -74,131 +74,131 @@ const (
 // permissionMatrix is written by hand from the definitions of the roles, so that it is independent of the
 // rules in package access. Status 501 means that the caller was authorized, but the fixture lacks the
 // component that serves the operation.
-var permissionMatrix = []matrixRow{
+var permissionMatrix = []permissionTestCase{
 	{"AAAAAAAAA", "whoami", unaudited, nil, 200, "GET", "/whoami", ""},
 	{"AAAAAAAAA", "sign-in", publicUnaudited, nil, 200, "GET", "/sign-in", ""},
 	{"AAADDDDDD", "status", unaudited, nil, 200, "GET", "/status", ""},
 	{"AAADDDDDD", "cluster-status", unaudited, nil, 200, "GET", "/cluster", ""},
 
-	{"AAAAAAAHH", "list-objects", auditedRead, acmeLog, 200, "GET", "/objects?tenant=acme", ""},
-	{"AAAHHHHHH", "list-objects", auditedRead, platformLog, 200, "GET", "/objects?tenant=ghost", ""},
-	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", applyBody("Project", `"environments":{"test":{}}`)},
-	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", applyBody("SliceClaim", `"cpu":1`)},
-	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
-		"POST", "/apply", applyBody("Model", `"claim":"cpu","engine":"llama.cpp","weights":"tiny"`)},
-	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200,
-		"POST", "/apply", applyBody("Model", `"claim":"cpu","engine":"command","command":["/bin/sh"]`)},
-	{"AADAADDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", applyBody("ServiceAccount", `"owner":"dev@bank.example"`)},
-	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
-		"POST", "/apply", applyBody("Route", `"targets":[{"provider":"main","model":"x"}]`)},
-	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
-		"POST", "/apply", applyBody("Provider", `"adapter":"openai","base_url":"https://up.example/v1"`)},
-	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200, "POST", "/apply", tenantBody},
-	{"AADDDDDDD", "apply", auditedWrite, platformLog, 200, "POST", "/apply", priceBookBody},
-	{"AADADDDHH", "delete-object", auditedWrite, acmeLog, 204, "DELETE", "/objects?kind=Route&tenant=acme&name=fast", ""},
+	{"AAAAAAAHH", "list-objects", auditedRead, acmeAuditLog, 200, "GET", "/objects?tenant=acme", ""},
+	{"AAAHHHHHH", "list-objects", auditedRead, platformAuditLog, 200, "GET", "/objects?tenant=ghost", ""},
+	{"AADADDDHH", "apply", auditedWrite, acmeAuditLog, 200, "POST", "/apply", applyRequestBody("Project", `"environments":{"test":{}}`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeAuditLog, 200, "POST", "/apply", applyRequestBody("SliceClaim", `"cpu":1`)},
+	{"AADADDDHH", "apply", auditedWrite, acmeAuditLog, 200,
+		"POST", "/apply", applyRequestBody("Model", `"claim":"cpu","engine":"llama.cpp","weights":"tiny"`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeAuditLog, 200,
+		"POST", "/apply", applyRequestBody("Model", `"claim":"cpu","engine":"command","command":["/bin/sh"]`)},
+	{"AADAADDHH", "apply", auditedWrite, acmeAuditLog, 200, "POST", "/apply", applyRequestBody("ServiceAccount", `"owner":"dev@bank.example"`)},
+	{"AADADDDHH", "apply", auditedWrite, acmeAuditLog, 200,
+		"POST", "/apply", applyRequestBody("Route", `"targets":[{"provider":"main","model":"x"}]`)},
+	{"AADADDDHH", "apply", auditedWrite, acmeAuditLog, 200,
+		"POST", "/apply", applyRequestBody("Provider", `"adapter":"openai","base_url":"https://up.example/v1"`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeAuditLog, 200, "POST", "/apply", tenantBody},
+	{"AADDDDDDD", "apply", auditedWrite, platformAuditLog, 200, "POST", "/apply", priceBookBody},
+	{"AADADDDHH", "delete-object", auditedWrite, acmeAuditLog, 204, "DELETE", "/objects?kind=Route&tenant=acme&name=fast", ""},
 	{"AADHHHHHH", "delete-object", auditedWrite, spareTenantAuditLog, 204, "DELETE", "/objects?kind=Tenant&name=spare", ""},
-	{"AAAADDDAD", "sealing-key", auditedRead, platformLog, 200, "GET", "/sealing-key", ""},
+	{"AAAADDDAD", "sealing-key", auditedRead, platformAuditLog, 200, "GET", "/sealing-key", ""},
 
-	{"AADADDDHH", "create-key", auditedWrite, acmeLog, 201, "POST", "/keys", keyBody("prod", "")},
-	{"AADAADDHH", "create-key", auditedWrite, acmeLog, 201, "POST", "/keys", keyBody("test", "")},
-	{"FADAAADHH", "create-key", auditedWrite, acmeLog, 201, "POST", "/keys", keyBody("test", `,"personal":true`)},
-	{"FFDFDDDHH", "create-key", auditedWrite, acmeLog, 422, "POST", "/keys", keyBody("prod", `,"personal":true`)},
-	{"AADADDDHH", "rotate-key", auditedWrite, acmeLog, 201, "POST", "/keys/{prod-key}/rotate", ""},
-	{"AADAADDHH", "rotate-key", auditedWrite, acmeLog, 201, "POST", "/keys/{test-key}/rotate", ""},
-	{"ARDRRADHH", "rotate-key", auditedWrite, acmeLog, 201, "POST", "/keys/{personal-key}/rotate", ""},
-	{"AADADDDHH", "revoke-key", auditedWrite, acmeLog, 200, "POST", "/keys/{prod-key}/revoke", ""},
-	{"AADAADDHH", "revoke-key", auditedWrite, acmeLog, 200, "POST", "/keys/{test-key}/revoke", ""},
-	{"AADAAADHH", "revoke-key", auditedWrite, acmeLog, 200, "POST", "/keys/{personal-key}/revoke", ""},
-	{"AADADDDHH", "suspend-key", auditedWrite, acmeLog, 200, "POST", "/keys/{prod-key}/suspend", ""},
-	{"AADAADDHH", "suspend-key", auditedWrite, acmeLog, 200, "POST", "/keys/{personal-key}/suspend", ""},
-	{"AADAADDHH", "resume-key", auditedWrite, acmeLog, 200, "POST", "/keys/{test-key}/resume", ""},
-	{"AADADDDHH", "revoke-keys", auditedWrite, acmeLog, 200,
+	{"AADADDDHH", "create-key", auditedWrite, acmeAuditLog, 201, "POST", "/keys", createKeyRequestBody("prod", "")},
+	{"AADAADDHH", "create-key", auditedWrite, acmeAuditLog, 201, "POST", "/keys", createKeyRequestBody("test", "")},
+	{"FADAAADHH", "create-key", auditedWrite, acmeAuditLog, 201, "POST", "/keys", createKeyRequestBody("test", `,"personal":true`)},
+	{"FFDFDDDHH", "create-key", auditedWrite, acmeAuditLog, 422, "POST", "/keys", createKeyRequestBody("prod", `,"personal":true`)},
+	{"AADADDDHH", "rotate-key", auditedWrite, acmeAuditLog, 201, "POST", "/keys/{prod-key}/rotate", ""},
+	{"AADAADDHH", "rotate-key", auditedWrite, acmeAuditLog, 201, "POST", "/keys/{test-key}/rotate", ""},
+	{"ARDRRADHH", "rotate-key", auditedWrite, acmeAuditLog, 201, "POST", "/keys/{personal-key}/rotate", ""},
+	{"AADADDDHH", "revoke-key", auditedWrite, acmeAuditLog, 200, "POST", "/keys/{prod-key}/revoke", ""},
+	{"AADAADDHH", "revoke-key", auditedWrite, acmeAuditLog, 200, "POST", "/keys/{test-key}/revoke", ""},
+	{"AADAAADHH", "revoke-key", auditedWrite, acmeAuditLog, 200, "POST", "/keys/{personal-key}/revoke", ""},
+	{"AADADDDHH", "suspend-key", auditedWrite, acmeAuditLog, 200, "POST", "/keys/{prod-key}/suspend", ""},
+	{"AADAADDHH", "suspend-key", auditedWrite, acmeAuditLog, 200, "POST", "/keys/{personal-key}/suspend", ""},
+	{"AADAADDHH", "resume-key", auditedWrite, acmeAuditLog, 200, "POST", "/keys/{test-key}/resume", ""},
+	{"AADADDDHH", "revoke-keys", auditedWrite, acmeAuditLog, 200,
 		"POST", "/keys/revoke", `{"tenant":"acme","project":"web","service_account":"bot"}`},
-	{"AAAAAAAHH", "list-keys", auditedRead, acmeLog, 200, "GET", "/keys?tenant=acme", ""},
-	{"AAAAAAAHH", "key-rotations", auditedRead, acmeLog, 200, "GET", "/keys/rotations?tenant=acme", ""},
-	{"AADADDDHH", "pass-launch", auditedWrite, acmeLog, 204, "POST", "/launches", `{"tenant":"acme","project":"web"}`},
-	{"AAAADDAHH", "list-orphans", auditedRead, acmeLog, 200, "GET", "/orphans?tenant=acme", ""},
+	{"AAAAAAAHH", "list-keys", auditedRead, acmeAuditLog, 200, "GET", "/keys?tenant=acme", ""},
+	{"AAAAAAAHH", "key-rotations", auditedRead, acmeAuditLog, 200, "GET", "/keys/rotations?tenant=acme", ""},
+	{"AADADDDHH", "pass-launch", auditedWrite, acmeAuditLog, 204, "POST", "/launches", `{"tenant":"acme","project":"web"}`},
+	{"AAAADDAHH", "list-orphans", auditedRead, acmeAuditLog, 200, "GET", "/orphans?tenant=acme", ""},
 	{"AAAAAAAAA", "unwrap-key", publicUnaudited, nil, 404, "POST", "/unwrap", `{"token":"made up"}`},
 
-	{"AAAAAAAHH", "usage-report", auditedRead, acmeLog, 200, "GET", "/usage?tenant=acme", ""},
-	{"AAAADDAHH", "list-statements", auditedRead, acmeLog, 200, "GET", "/statements?tenant=acme", ""},
-	{"FFFFDDFHH", "get-statement", auditedRead, acmeLog, 404, "GET", "/statements/acme/2026-01", ""},
-	{"AADDDDDHH", "correct-charge", auditedWrite, acmeLog, 204, "POST", "/corrections", refundBody},
-	{"AAAAAAAHH", "limits", auditedRead, acmeLog, 200, "GET", "/limits?tenant=acme", ""},
-	{"AAAAAAAHH", "list-prices", auditedRead, acmeLog, 200, "GET", "/prices?tenant=acme", ""},
-	{"AAAAAAAHH", "watch-activity", auditedRead, acmeLog, 200, "GET", "/activity?tenant=acme", ""},
-	{"AAAAAAAHH", "usage-explain", auditedRead, acmeLog, 200, "GET", "/usage/explain?tenant=acme&from=month&to=month", ""},
-	{"AAAAAAAHH", "usage-digest", auditedRead, acmeLog, 200, "GET", "/tenants/acme/digest", ""},
-	{"AAAAAAAHH", "list-alerts", auditedRead, acmeLog, 200, "GET", "/alerts?tenant=acme", ""},
-	{"FFDFFDDHH", "test-alert-rule", auditedWrite, acmeLog, 404, "POST", "/alert-rules/none/test?tenant=acme", ""},
-	{"FFDDDDDDD", "test-alert-rule", auditedWrite, platformLog, 404, "POST", "/alert-rules/none/test", ""},
-	{"FFDFFDDHH", "ack-alert", auditedWrite, acmeLog, 404, "POST", "/tenants/acme/alerts/none/ack", ""},
-	{"AADADDDHH", "apply", auditedWrite, acmeLog, 200,
-		"POST", "/apply", applyBody("AlertRule", `"format":"slack","url":"https://hooks.example/x"`)},
-	{"AADDDDDHH", "apply", auditedWrite, acmeLog, 200,
-		"POST", "/apply", applyBody("AlertRule", `"format":"slack","url":"https://hooks.example/x","allow_private":true`)},
-	{"ADDADDDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme", ""},
-	{"ADDADDDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme&grep=falcon", ""},
-	{"ADDADDDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme&env=prod", ""},
-	{"ADDAADDHH", "logs", auditedRead, acmeLog, 200, "GET", "/logs?tenant=acme&env=test", ""},
-	{"FDDFDDDHH", "get-receipt", auditedRead, acmeLog, 404, "GET", "/receipts/acme/req_1", ""},
-	{"AAAAAAAHH", "list-models", auditedRead, acmeLog, 200, "GET", "/models?tenant=acme", ""},
-	{"ADDAADDHH", "model-output", auditedRead, acmeLog, 200, "GET", "/models/tiny/output?tenant=acme", ""},
-	{"ADDADDDHH", "create-grant", auditedWrite, acmeLog, 201,
+	{"AAAAAAAHH", "usage-report", auditedRead, acmeAuditLog, 200, "GET", "/usage?tenant=acme", ""},
+	{"AAAADDAHH", "list-statements", auditedRead, acmeAuditLog, 200, "GET", "/statements?tenant=acme", ""},
+	{"FFFFDDFHH", "get-statement", auditedRead, acmeAuditLog, 404, "GET", "/statements/acme/2026-01", ""},
+	{"AADDDDDHH", "correct-charge", auditedWrite, acmeAuditLog, 204, "POST", "/corrections", refundBody},
+	{"AAAAAAAHH", "limits", auditedRead, acmeAuditLog, 200, "GET", "/limits?tenant=acme", ""},
+	{"AAAAAAAHH", "list-prices", auditedRead, acmeAuditLog, 200, "GET", "/prices?tenant=acme", ""},
+	{"AAAAAAAHH", "watch-activity", auditedRead, acmeAuditLog, 200, "GET", "/activity?tenant=acme", ""},
+	{"AAAAAAAHH", "usage-explain", auditedRead, acmeAuditLog, 200, "GET", "/usage/explain?tenant=acme&from=month&to=month", ""},
+	{"AAAAAAAHH", "usage-digest", auditedRead, acmeAuditLog, 200, "GET", "/tenants/acme/digest", ""},
+	{"AAAAAAAHH", "list-alerts", auditedRead, acmeAuditLog, 200, "GET", "/alerts?tenant=acme", ""},
+	{"FFDFFDDHH", "test-alert-rule", auditedWrite, acmeAuditLog, 404, "POST", "/alert-rules/none/test?tenant=acme", ""},
+	{"FFDDDDDDD", "test-alert-rule", auditedWrite, platformAuditLog, 404, "POST", "/alert-rules/none/test", ""},
+	{"FFDFFDDHH", "ack-alert", auditedWrite, acmeAuditLog, 404, "POST", "/tenants/acme/alerts/none/ack", ""},
+	{"AADADDDHH", "apply", auditedWrite, acmeAuditLog, 200,
+		"POST", "/apply", applyRequestBody("AlertRule", `"format":"slack","url":"https://hooks.example/x"`)},
+	{"AADDDDDHH", "apply", auditedWrite, acmeAuditLog, 200,
+		"POST", "/apply", applyRequestBody("AlertRule", `"format":"slack","url":"https://hooks.example/x","allow_private":true`)},
+	{"ADDADDDHH", "logs", auditedRead, acmeAuditLog, 200, "GET", "/logs?tenant=acme", ""},
+	{"ADDADDDHH", "logs", auditedRead, acmeAuditLog, 200, "GET", "/logs?tenant=acme&grep=falcon", ""},
+	{"ADDADDDHH", "logs", auditedRead, acmeAuditLog, 200, "GET", "/logs?tenant=acme&env=prod", ""},
+	{"ADDAADDHH", "logs", auditedRead, acmeAuditLog, 200, "GET", "/logs?tenant=acme&env=test", ""},
+	{"FDDFDDDHH", "get-receipt", auditedRead, acmeAuditLog, 404, "GET", "/receipts/acme/req_1", ""},
+	{"AAAAAAAHH", "list-models", auditedRead, acmeAuditLog, 200, "GET", "/models?tenant=acme", ""},
+	{"ADDAADDHH", "model-output", auditedRead, acmeAuditLog, 200, "GET", "/models/tiny/output?tenant=acme", ""},
+	{"ADDADDDHH", "create-grant", auditedWrite, acmeAuditLog, 201,
 		"POST", "/tenants/acme/grants", `{"to":"guest@bank.example","reason":"x","expires_in":60}`},
-	{"AAAADDAHH", "list-grants", auditedRead, acmeLog, 200, "GET", "/tenants/acme/grants", ""},
-	{"ADDADDDHH", "revoke-grant", auditedWrite, acmeLog, 204, "DELETE", "/tenants/acme/grants/{grant}", ""},
+	{"AAAADDAHH", "list-grants", auditedRead, acmeAuditLog, 200, "GET", "/tenants/acme/grants", ""},
+	{"ADDADDDHH", "revoke-grant", auditedWrite, acmeAuditLog, 204, "DELETE", "/tenants/acme/grants/{grant}", ""},
 	{"AAADDDDDD", "list-tenants", unaudited, nil, 200, "GET", "/tenants", ""},
-	{"AAAAAAAHH", "overview", auditedRead, acmeLog, 200, "GET", "/overview?tenant=acme", ""},
-	{"AAAAAAAHH", "latency", auditedRead, acmeLog, 200, "GET", "/latency?tenant=acme", ""},
-	{"FFFFFFFHH", "show-worker", auditedRead, acmeLog, 501, "GET", "/tenants/acme/worker", ""},
-	{"FFFFFFFFD", "console-link", auditedWrite, platformLog, 501, "POST", "/console/links", ""},
-	{"AAADDDDDD", "follow-requests", auditedRead, platformLog, 200, "GET", "/requests/follow", ""},
-	{"AAADDDDDD", "list-requests", auditedRead, platformLog, 200, "GET", "/requests", ""},
-	{"AADDDDDHH", "suspend-tenant", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/suspend", ""},
-	{"AADDDDDHH", "resume-tenant", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/resume", ""},
+	{"AAAAAAAHH", "overview", auditedRead, acmeAuditLog, 200, "GET", "/overview?tenant=acme", ""},
+	{"AAAAAAAHH", "latency", auditedRead, acmeAuditLog, 200, "GET", "/latency?tenant=acme", ""},
+	{"FFFFFFFHH", "show-worker", auditedRead, acmeAuditLog, 501, "GET", "/tenants/acme/worker", ""},
+	{"FFFFFFFFD", "console-link", auditedWrite, platformAuditLog, 501, "POST", "/console/links", ""},
+	{"AAADDDDDD", "follow-requests", auditedRead, platformAuditLog, 200, "GET", "/requests/follow", ""},
+	{"AAADDDDDD", "list-requests", auditedRead, platformAuditLog, 200, "GET", "/requests", ""},
+	{"AADDDDDHH", "suspend-tenant", auditedWrite, acmeAuditLog, 200, "POST", "/tenants/acme/suspend", ""},
+	{"AADDDDDHH", "resume-tenant", auditedWrite, acmeAuditLog, 200, "POST", "/tenants/acme/resume", ""},
 
 	{"AADDDDDHH", "erase-tenant", auditedWrite, platformAndAcmeAuditLogs, 200, "POST", "/tenants/acme/erasure", `{}`},
 	{"FFDDDDDHH", "cancel-erasure", auditedWrite, platformAndAcmeAuditLogs, 404, "DELETE", "/tenants/acme/erasure", ""},
 	{"AADDDDDHH", "hold-tenant", auditedWrite, platformAndAcmeAuditLogs, 200, "POST", "/tenants/acme/hold", `{"hold":true}`},
-	{"AAADDDDDD", "list-erasures", auditedRead, platformLog, 200, "GET", "/erasures", ""},
-	{"AAAADDAHH", "show-erasure", auditedRead, acmeLog, 200, "GET", "/tenants/acme/erasure", ""},
-	{"FFFFDDFHH", "show-certificate", auditedRead, acmeLog, 404, "GET", "/tenants/acme/certificate", ""},
-	{"FDDFDDDHH", "export-tenant", auditedRead, acmeLog, 501, "GET", "/tenants/acme/export?recipient=" + ageRecipient, ""},
-	{"FDDFDDDHH", "confirm-export", auditedWrite, acmeLog, 409,
+	{"AAADDDDDD", "list-erasures", auditedRead, platformAuditLog, 200, "GET", "/erasures", ""},
+	{"AAAADDAHH", "show-erasure", auditedRead, acmeAuditLog, 200, "GET", "/tenants/acme/erasure", ""},
+	{"FFFFDDFHH", "show-certificate", auditedRead, acmeAuditLog, 404, "GET", "/tenants/acme/certificate", ""},
+	{"FDDFDDDHH", "export-tenant", auditedRead, acmeAuditLog, 501, "GET", "/tenants/acme/export?recipient=" + ageRecipient, ""},
+	{"FDDFDDDHH", "confirm-export", auditedWrite, acmeAuditLog, 409,
 		"POST", "/tenants/acme/export", `{"sha256":"` + strings.Repeat("ab", 32) + `"}`},
 
-	{"FFFFDDFHH", "audit", auditedRead, acmeLog, 501, "GET", "/audit?tenant=acme", ""},
-	{"FFFDDDDDD", "audit", auditedRead, platformLog, 501, "GET", "/audit", ""},
-	{"FFFFDDFHH", "verify-audit", auditedRead, acmeLog, 501, "GET", "/audit/verify?tenant=acme", ""},
-	{"FFFDDDDDD", "verify-audit", auditedRead, platformLog, 501, "GET", "/audit/verify", ""},
-	{"FFFFDDFHH", "export-audit", auditedRead, acmeLog, 501, "GET", "/audit/export?tenant=acme", ""},
-	{"FFFDDDDDD", "export-audit", auditedRead, platformLog, 501, "GET", "/audit/export", ""},
-	{"FFFFDDFFD", "audit-key", auditedRead, platformLog, 501, "GET", "/audit/key", ""},
+	{"FFFFDDFHH", "audit", auditedRead, acmeAuditLog, 501, "GET", "/audit?tenant=acme", ""},
+	{"FFFDDDDDD", "audit", auditedRead, platformAuditLog, 501, "GET", "/audit", ""},
+	{"FFFFDDFHH", "verify-audit", auditedRead, acmeAuditLog, 501, "GET", "/audit/verify?tenant=acme", ""},
+	{"FFFDDDDDD", "verify-audit", auditedRead, platformAuditLog, 501, "GET", "/audit/verify", ""},
+	{"FFFFDDFHH", "export-audit", auditedRead, acmeAuditLog, 501, "GET", "/audit/export?tenant=acme", ""},
+	{"FFFDDDDDD", "export-audit", auditedRead, platformAuditLog, 501, "GET", "/audit/export", ""},
+	{"FFFFDDFFD", "audit-key", auditedRead, platformAuditLog, 501, "GET", "/audit/key", ""},
 
-	{"AADDDDDDD", "create-join-token", auditedWrite, platformLog, 201, "POST", "/cluster/tokens", `{}`},
-	{"AADDDDDDD", "drain-node", auditedWrite, platformLog, 200, "POST", "/cluster/nodes/n2/drain", `{}`},
-	{"AADDDDDDD", "transfer-leadership", auditedWrite, platformLog, 200, "POST", "/cluster/transfer", `{}`},
-	{"AADDDDDDD", "remove-node", auditedWrite, platformLog, 204, "DELETE", "/cluster/nodes/n3", ""},
-	{"AADDDDDHH", "renew-log", auditedWrite, acmeLog, 200, "POST", "/tenants/acme/renew", ""},
-	{"AADDDDDDD", "save-snapshot", auditedRead, platformLog, 200, "GET", "/cluster/snapshot", ""},
-	{"AADDDDDDD", "drill-snapshot", auditedWrite, platformLog, 200, "POST", "/cluster/snapshot/drill", "snapshot"},
-	{"FFDDDDDDD", "rekey-cluster", auditedWrite, platformLog, 501, "POST", "/cluster/rekey", ""},
-	{"AADDDDDDD", "restore-snapshot", auditedWrite, platformLog, 200, "PUT", "/cluster/snapshot", "snapshot"},
-	{"FFDDDDDDD", "save-shares", auditedWrite, platformLog, 501,
+	{"AADDDDDDD", "create-join-token", auditedWrite, platformAuditLog, 201, "POST", "/cluster/tokens", `{}`},
+	{"AADDDDDDD", "drain-node", auditedWrite, platformAuditLog, 200, "POST", "/cluster/nodes/n2/drain", `{}`},
+	{"AADDDDDDD", "transfer-leadership", auditedWrite, platformAuditLog, 200, "POST", "/cluster/transfer", `{}`},
+	{"AADDDDDDD", "remove-node", auditedWrite, platformAuditLog, 204, "DELETE", "/cluster/nodes/n3", ""},
+	{"AADDDDDHH", "renew-log", auditedWrite, acmeAuditLog, 200, "POST", "/tenants/acme/renew", ""},
+	{"AADDDDDDD", "save-snapshot", auditedRead, platformAuditLog, 200, "GET", "/cluster/snapshot", ""},
+	{"AADDDDDDD", "drill-snapshot", auditedWrite, platformAuditLog, 200, "POST", "/cluster/snapshot/drill", "snapshot"},
+	{"FFDDDDDDD", "rekey-cluster", auditedWrite, platformAuditLog, 501, "POST", "/cluster/rekey", ""},
+	{"AADDDDDDD", "restore-snapshot", auditedWrite, platformAuditLog, 200, "PUT", "/cluster/snapshot", "snapshot"},
+	{"FFDDDDDDD", "save-shares", auditedWrite, platformAuditLog, 501,
 		"POST", "/cluster/shares/escrow", `{"recipient":"` + ageRecipient + `"}`},
-	{"FFDDDDDDD", "restore-shares", auditedWrite, platformLog, 501, "PUT", "/cluster/shares", `{"sealed":"AA=="}`},
-	{"AAADDDDDD", "list-plugins", auditedRead, platformLog, 200, "GET", "/plugins", ""},
-	{"AADDDDDDD", "add-plugin", auditedWrite, platformLog, 200, "PUT", "/plugins/new", elfMagic},
-	{"FFDDDDDDD", "remove-plugin", auditedWrite, platformLog, 404, "DELETE", "/plugins/old", ""},
-	{"AAADDDDDD", "list-gpus", auditedRead, platformLog, 200, "GET", "/gpus", ""},
-	{"AAAAAAAHH", "list-slices", auditedRead, acmeLog, 200, "GET", "/slices?tenant=acme", ""},
-	{"AADDDDDDD", "plan-slices", auditedWrite, platformLog, 200, "POST", "/slices/plan", applyBody("SliceClaim", `"cpu":1`)},
-	{"AADDDDDHH", "upload-weights", auditedWrite, acmeLog, 204, "PUT", "/weights/new/files/" + sha256OfX + "?size=1&tenant=acme", "x"},
+	{"FFDDDDDDD", "restore-shares", auditedWrite, platformAuditLog, 501, "PUT", "/cluster/shares", `{"sealed":"AA=="}`},
+	{"AAADDDDDD", "list-plugins", auditedRead, platformAuditLog, 200, "GET", "/plugins", ""},
+	{"AADDDDDDD", "add-plugin", auditedWrite, platformAuditLog, 200, "PUT", "/plugins/new", elfMagic},
+	{"FFDDDDDDD", "remove-plugin", auditedWrite, platformAuditLog, 404, "DELETE", "/plugins/old", ""},
+	{"AAADDDDDD", "list-gpus", auditedRead, platformAuditLog, 200, "GET", "/gpus", ""},
+	{"AAAAAAAHH", "list-slices", auditedRead, acmeAuditLog, 200, "GET", "/slices?tenant=acme", ""},
+	{"AADDDDDDD", "plan-slices", auditedWrite, platformAuditLog, 200, "POST", "/slices/plan", applyRequestBody("SliceClaim", `"cpu":1`)},
+	{"AADDDDDHH", "upload-weights", auditedWrite, acmeAuditLog, 204, "PUT", "/weights/new/files/" + sha256OfX + "?size=1&tenant=acme", "x"},
 }
 
-// applyBody returns an apply request that creates an object named "new" in acme.
-func applyBody(kind, spec string) string {
+// applyRequestBody returns an apply request that creates an object named "new" in acme.
+func applyRequestBody(kind, spec string) string {
 	specField := map[string]string{
 		"AlertRule":      "alert_rule_spec",
 		"Model":          "model_spec",
@@ -215,7 +215,7 @@ func applyBody(kind, spec string) string {
 	return fmt.Sprintf(`{"objects":[{"kind":%q,"tenant":"acme",%s"name":"new",%q:{%s}}]}`, kind, project, specField, spec)
 }
 
-func keyBody(env, extraFields string) string {
+func createKeyRequestBody(env, extraFields string) string {
 	return fmt.Sprintf(`{"tenant":"acme","project":"web","env":%q,"service_account":"bot"%s}`, env, extraFields)
 }
 
@@ -236,7 +236,7 @@ func TestPermissionMatrixCoversEveryOperation(t *testing.T) {
 }
 
 // matchesRoute reports whether the row's request matches a route of the form "METHOD /path/{param}".
-func (row *matrixRow) matchesRoute(route string) bool {
+func (row *permissionTestCase) matchesRoute(route string) bool {
 	path, _, _ := strings.Cut(row.path, "?")
 	method, pattern, _ := strings.Cut(route, " ")
 	matchesSegment := func(segment, pattern string) bool { return segment == pattern || strings.HasPrefix(pattern, "{") }
@@ -249,7 +249,7 @@ func TestEveryOperationIsAuthorizedAndAudited(t *testing.T) {
 		row.check(f, "invalid-token", unauthenticated)
 		for i, token := range permissionMatrixTokens {
 			// Creating a fixture is the expensive part, so one is used until a request changes its state.
-			if changedState := row.check(f, token, verdict(row.verdictPerCaller[i])); changedState {
+			if changedState := row.check(f, token, authzOutcome(row.authzOutcomePerCaller[i])); changedState {
 				f = newMultiTenantFixture(t)
 			}
 		}
@@ -257,7 +257,7 @@ func TestEveryOperationIsAuthorizedAndAudited(t *testing.T) {
 }
 
 // check sends the row's request with token and checks its status, audit events and side effects.
-func (row *matrixRow) check(f *fixture, token string, want verdict) (changedState bool) {
+func (row *permissionTestCase) check(f *fixture, token string, want authzOutcome) (changedState bool) {
 	f.t.Helper()
 	name := fmt.Sprintf("%s %s %s as %s", row.method, row.path, row.body, token)
 	if row.audit == publicUnaudited {
@@ -276,7 +276,7 @@ func (row *matrixRow) check(f *fixture, token string, want verdict) (changedStat
 	if !row.acceptsStatus(want, resp.status) {
 		f.t.Errorf("%s: got %v, want verdict %c", name, resp, want)
 	}
-	if got, wantEvents := f.takeEventSummaries(), row.expectedEvents(want); !slices.Equal(got, wantEvents) {
+	if got, wantEvents := f.takeAuditEventSummaries(), row.expectedEvents(want); !slices.Equal(got, wantEvents) {
 		f.t.Errorf("%s: audit events = %q, want %q", name, got, wantEvents)
 	}
 	mayChangeState := want.reachesHandler() && row.audit == auditedWrite
@@ -289,7 +289,7 @@ func (row *matrixRow) check(f *fixture, token string, want verdict) (changedStat
 	return changedState
 }
 
-func (row *matrixRow) acceptsStatus(want verdict, status int) bool {
+func (row *permissionTestCase) acceptsStatus(want authzOutcome, status int) bool {
 	switch want {
 	case allowed:
 		return status == row.statusIfAllowed
@@ -304,8 +304,8 @@ func (row *matrixRow) acceptsStatus(want verdict, status int) bool {
 	}
 }
 
-// expectedEvents returns the audit events for a verdict, in the format of takeEventSummaries.
-func (row *matrixRow) expectedEvents(want verdict) []string {
+// expectedEvents returns the audit events for a verdict, in the format of takeAuditEventSummaries.
+func (row *permissionTestCase) expectedEvents(want authzOutcome) []string {
 	if want == unauthenticated {
 		return nil
 	}

@@ -16,17 +16,17 @@ import (
 
 const planChangedCodeJSON = `"code":"plan_changed"`
 
-func modelPolicy(name, model string) string {
+func policyManifestAllowingModel(name, model string) string {
 	return "kind: Policy\nmetadata: {name: " + name + "}\nspec: {models: [" + model + "]}\n"
 }
 
-func acmeWithModel(model string) string {
+func acmeManifestWithModel(model string) string {
 	return strings.ReplaceAll(acmeManifest, "model: tiny", "model: "+model)
 }
 
-// withPlanDigest performs a dry run of req and returns req with the hash of the previewed changes, which confirms
+// withDryRunConfirmation performs a dry run of req and returns req with the hash of the previewed changes, which confirms
 // them.
-func withPlanDigest(f *fixture, req wire.Apply) wire.Apply {
+func withDryRunConfirmation(f *fixture, req wire.Apply) wire.Apply {
 	f.t.Helper()
 	dryRun := req
 	dryRun.DryRun = true
@@ -41,12 +41,12 @@ func withPlanDigest(f *fixture, req wire.Apply) wire.Apply {
 func newFixtureWithConfirmedPruneRequest(t *testing.T) (*fixture, wire.Apply) {
 	t.Helper()
 	f := newAcmeFixture(t)
-	f.apply(modelPolicy("old", "tiny"))
-	return f, withPlanDigest(f, wire.Apply{Objects: f.parseManifest(acmeWithModel("big")), Prune: true})
+	f.apply(policyManifestAllowingModel("old", "tiny"))
+	return f, withDryRunConfirmation(f, wire.Apply{Objects: f.parseManifest(acmeManifestWithModel("big")), Prune: true})
 }
 
-// expectPlanChanged sends a request that must fail with plan_changed and leave all objects and keys unchanged.
-func expectPlanChanged(f *fixture, method, path string, body any) {
+// expectStaleDryRunError sends a request that must fail with plan_changed and leave all objects and keys unchanged.
+func expectStaleDryRunError(f *fixture, method, path string, body any) {
 	f.t.Helper()
 	before := f.view().InventoryDigest("")
 	f.expect(409, method, path, body).mustContain(planChangedCodeJSON)
@@ -57,20 +57,20 @@ func expectPlanChanged(f *fixture, method, path string, body any) {
 
 func TestApplyIsRejectedIfItsChangesDifferFromTheConfirmedDryRun(t *testing.T) {
 	changes := map[string]func(*fixture, *wire.Apply){
-		"new object to prune":      func(f *fixture, _ *wire.Apply) { f.apply(modelPolicy("new", "tiny")) },
-		"pruned object was edited": func(f *fixture, _ *wire.Apply) { f.apply(modelPolicy("old", "big")) },
+		"new object to prune":      func(f *fixture, _ *wire.Apply) { f.apply(policyManifestAllowingModel("new", "tiny")) },
+		"pruned object was edited": func(f *fixture, _ *wire.Apply) { f.apply(policyManifestAllowingModel("old", "big")) },
 		"pruned object was recreated": func(f *fixture, _ *wire.Apply) {
 			f.expect(204, "DELETE", "/objects?kind=Policy&name=old", nil)
-			f.apply(modelPolicy("old", "tiny"))
+			f.apply(policyManifestAllowingModel("old", "tiny"))
 		},
-		"updated object was edited": func(f *fixture, _ *wire.Apply) { f.apply(acmeWithModel("medium")) },
-		"request has other content": func(f *fixture, req *wire.Apply) { req.Objects = f.parseManifest(acmeWithModel("huge")) },
+		"updated object was edited": func(f *fixture, _ *wire.Apply) { f.apply(acmeManifestWithModel("medium")) },
+		"request has other content": func(f *fixture, req *wire.Apply) { req.Objects = f.parseManifest(acmeManifestWithModel("huge")) },
 	}
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			f, req := newFixtureWithConfirmedPruneRequest(t)
 			change(f, &req)
-			expectPlanChanged(f, "POST", "/apply", req)
+			expectStaleDryRunError(f, "POST", "/apply", req)
 		})
 	}
 }
@@ -78,19 +78,19 @@ func TestApplyIsRejectedIfItsChangesDifferFromTheConfirmedDryRun(t *testing.T) {
 func TestApplyIsRejectedIfMoreKeysWouldExpireThanInTheConfirmedDryRun(t *testing.T) {
 	f := newKeyFixture(t, 2*time.Hour)
 	f.createKey(serviceAccountKeyRequest("prod"))
-	req := withPlanDigest(f, wire.Apply{Objects: f.parseManifest(maxKeyLifePolicy("1h"))})
+	req := withDryRunConfirmation(f, wire.Apply{Objects: f.parseManifest(maxKeyLifePolicy("1h"))})
 
 	f.createKey(serviceAccountKeyRequest("prod"))
-	expectPlanChanged(f, "POST", "/apply", req)
+	expectStaleDryRunError(f, "POST", "/apply", req)
 }
 
 // The concurrent write is committed after the handler has compared the hash of the confirmed dry run, so only the
 // state machine can detect it.
-func TestConfirmedApplyFailsIfAConcurrentWriteCommitsFirst(t *testing.T) {
+func TestApplyConfirmedAfterDryRunFailsIfAConflictingWriteCommitsFirst(t *testing.T) {
 	f, req := newFixtureWithConfirmedPruneRequest(t)
 	f.Cluster.SetProposeHook(func(command.Command) error {
 		f.Cluster.SetProposeHook(nil)
-		f.propose(&command.Apply{Upsert: f.parseManifest(modelPolicy("old", "big"))})
+		f.propose(&command.Apply{Upsert: f.parseManifest(policyManifestAllowingModel("old", "big"))})
 		return nil
 	})
 
@@ -100,7 +100,7 @@ func TestConfirmedApplyFailsIfAConcurrentWriteCommitsFirst(t *testing.T) {
 	}
 }
 
-func TestConfirmedApplySurvivesUnrelatedChangesAndRetries(t *testing.T) {
+func TestApplyConfirmedAfterDryRunSucceedsDespiteUnrelatedChangesAndWhenRetried(t *testing.T) {
 	f, req := newFixtureWithConfirmedPruneRequest(t)
 	f.createKey(serviceAccountKeyRequest("prod"))
 
@@ -124,7 +124,7 @@ func TestBulkRevocationIsRejectedIfKeysChangedSinceTheDryRun(t *testing.T) {
 	f.createKey(serviceAccountKeyRequest("prod"))
 	stale := confirm()
 	added := f.createKey(serviceAccountKeyRequest("prod"))
-	expectPlanChanged(f, "POST", "/keys/revoke", stale)
+	expectStaleDryRunError(f, "POST", "/keys/revoke", stale)
 
 	current := confirm()
 	f.expect(200, "POST", "/keys/revoke", current)
@@ -145,15 +145,15 @@ func TestTenantErasureIsRejectedIfTenantChangedSinceThePreview(t *testing.T) {
 
 	stale := confirm()
 	f.createKey(serviceAccountKeyRequest("prod"))
-	expectPlanChanged(f, "POST", path, stale)
+	expectStaleDryRunError(f, "POST", path, stale)
 	if _, ok := f.view().Erasure("acme"); ok {
 		t.Fatal("the erasure has started")
 	}
 
 	// Neither traffic nor changes outside the tenant invalidate the confirmation.
 	current := confirm()
-	f.CommitReceipts(t, successfulRequestReceipt("acme", "prod"))
-	f.apply(modelPolicy("unrelated", "tiny"))
+	f.CommitReceipts(t, successfulRequestUsageRecord("acme", "prod"))
+	f.apply(policyManifestAllowingModel("unrelated", "tiny"))
 	f.expect(200, "POST", path, current)
 }
 
@@ -165,10 +165,10 @@ func TestSnapshotRestoreIsRejectedIfItNoLongerMatchesTheDryRun(t *testing.T) {
 		return "/cluster/snapshot?plan_digest=" + drill.PlanDigest
 	}
 
-	expectPlanChanged(f.withBinaryBody(), "PUT", confirmedPath("another snapshot"), "snapshot")
+	expectStaleDryRunError(f.withBinaryBody(), "PUT", confirmedPath("another snapshot"), "snapshot")
 	stale := confirmedPath("snapshot")
 	f.createKey(serviceAccountKeyRequest("prod"))
-	expectPlanChanged(f.withBinaryBody(), "PUT", stale, "snapshot")
+	expectStaleDryRunError(f.withBinaryBody(), "PUT", stale, "snapshot")
 	if slices.Contains(f.membership.Calls(), "restore") {
 		t.Fatal("an unconfirmed snapshot was restored")
 	}

@@ -21,7 +21,7 @@ const maxPluginBytes = 256 << 20
 
 // pluginHandlers serves the operations that register provider plugins.
 type pluginHandlers struct {
-	*base
+	*handlerBase
 	store       BlobStore
 	checkPlugin func(name, digest string, binary *os.File) error
 }
@@ -62,7 +62,7 @@ func (h *pluginHandlers) authzResourceForRemove(_ context.Context, in *removePlu
 // event.
 func (h *pluginHandlers) authzResourceForPlugin(name string) authz.Resource {
 	resource := authz.Resource{Object: string(manifest.KindPlugin) + " " + name}
-	if plugin, ok := storedSpec(h.view(), pluginRef(name)).(*manifest.Plugin); ok {
+	if plugin, ok := storedSpec(h.stateSnapshot(), pluginRef(name)).(*manifest.Plugin); ok {
 		resource.Before = map[string]string{"sha256": plugin.SHA256}
 	}
 	return resource
@@ -70,7 +70,7 @@ func (h *pluginHandlers) authzResourceForPlugin(name string) authz.Resource {
 
 func (h *pluginHandlers) listPlugins(context.Context, *noInput) (*response[wire.Plugins], error) {
 	plugins := []wire.RegisteredPlugin{}
-	for _, object := range h.view().Objects(manifest.KindPlugin) {
+	for _, object := range h.stateSnapshot().Objects(manifest.KindPlugin) {
 		plugin := object.Spec.(*manifest.Plugin)
 		plugins = append(plugins, wire.RegisteredPlugin{Name: object.Name, SHA256: plugin.SHA256, Size: plugin.Size})
 	}
@@ -131,12 +131,12 @@ func (h *pluginHandlers) checkAndRegister(ctx context.Context, in *addPluginInpu
 	}
 
 	cmd := &command.Apply{Upsert: []manifest.Object{{Ref: pluginRef(in.Name), Spec: plugin}}}
-	_, err = h.commitAndAwaitEnforcement(ctx, action, in.commandID, cmd, h.view().Tenants()...)
+	_, err = h.commitAndAwaitEnforcement(ctx, action, in.commandID, cmd, h.stateSnapshot().Tenants()...)
 	return err
 }
 
 func (h *pluginHandlers) removePlugin(ctx context.Context, in *removePluginInput) (*noContent, error) {
 	cmd := &command.Apply{Delete: []manifest.Ref{pluginRef(in.Name)}}
-	_, err := h.commitAndAwaitEnforcement(ctx, "remove plugin", in.commandID, cmd, h.view().Tenants()...)
+	_, err := h.commitAndAwaitEnforcement(ctx, "remove plugin", in.commandID, cmd, h.stateSnapshot().Tenants()...)
 	return nil, err
 }

@@ -27,9 +27,9 @@ const (
 	logFollowPollInterval = time.Second // time between two polls
 	defaultTailLines      = 10          // default number of existing lines to send first
 
-	// maxIdlePollsOfWorker is the number of polls without new usage of a tenant after which its worker is no longer
+	// maxLogPollsWithoutNewUsage is the number of polls without new usage of a tenant after which its worker is no longer
 	// queried, so that the idle worker can be stopped.
-	maxIdlePollsOfWorker = 2
+	maxLogPollsWithoutNewUsage = 2
 	// logFollowPollOverlap is how far before the previous poll the next poll starts to search for new records. The
 	// overlap is needed because the clocks of nodes differ.
 	logFollowPollOverlap = time.Minute
@@ -43,7 +43,7 @@ const (
 
 // requestLogHandlers serves the operations that read request logs from the tenants' workers.
 type requestLogHandlers struct {
-	*base
+	*handlerBase
 	workers     Workers
 	flushLedger func()
 }
@@ -104,9 +104,9 @@ func logFilterParams(query *wire.LogsQuery) url.Values {
 	return params
 }
 
-// lastAttemptFilterParams returns the filters of query as parameters for a worker. A request can have one record per
+// finalAttemptLogQueryParams returns the filters of query as parameters for a worker. A request can have one record per
 // upstream attempt; the parameters select only the last.
-func lastAttemptFilterParams(query *wire.LogsQuery) url.Values {
+func finalAttemptLogQueryParams(query *wire.LogsQuery) url.Values {
 	params := logFilterParams(query)
 	params.Set("final", "true")
 	return params
@@ -169,7 +169,7 @@ func checkSearchTerms(terms string) error {
 // so that an unavailable worker is reported as a problem document.
 func (h *requestLogHandlers) streamLogs(ctx context.Context, query *wire.LogsQuery) (*huma.StreamResponse, error) {
 	tenant := bulkhead.TenantID(query.Tenant)
-	body, err := queryWorker(ctx, h.workers, tenant, "logs", lastAttemptFilterParams(query), nil)
+	body, err := queryWorker(ctx, h.workers, tenant, "logs", finalAttemptLogQueryParams(query), nil)
 	if err != nil {
 		return nil, h.toHTTPError("query log", err)
 	}
@@ -199,7 +199,7 @@ func newLogEncoder(out lineWriter) *json.Encoder {
 // followLogs sends the most recent lines of a request log, oldest first, and then each new line until ctx
 // ends. It fails as soon as the caller may no longer read the log.
 func (h *requestLogHandlers) followLogs(ctx context.Context, out lineWriter, query *wire.LogsQuery) error {
-	params := lastAttemptFilterParams(query)
+	params := finalAttemptLogQueryParams(query)
 	if query.Limit == 0 {
 		params.Set("limit", strconv.Itoa(defaultTailLines))
 	}
@@ -211,12 +211,12 @@ func (h *requestLogHandlers) followLogs(ctx context.Context, out lineWriter, que
 		if err := h.reauthorizeLogs(ctx, query); err != nil {
 			return errors.Join(err, out.flushToClient())
 		}
-		if cursors.advance(h.view(), bulkhead.TenantID(query.Tenant)) {
+		if cursors.advance(h.stateSnapshot(), bulkhead.TenantID(query.Tenant)) {
 			idlePolls = 0
 		}
 
 		var pollErr error
-		if idlePolls < maxIdlePollsOfWorker {
+		if idlePolls < maxLogPollsWithoutNewUsage {
 			polledAt := time.Now()
 			lastSent, pollErr = h.sendNewLines(ctx, encoder, query, params, lastSent)
 			params.Del("limit")
@@ -319,7 +319,7 @@ func toLogLine(record *receipt.Record) wire.LogLine {
 		CacheReadTokens:  record.Usage.CacheRead,
 		CacheWriteTokens: record.Usage.CacheWrite,
 		ReasoningTokens:  record.Usage.Reasoning,
-		Usage:            usageByClass(&record.Usage),
+		Usage:            usageCountsByBillingCategory(&record.Usage),
 
 		Cost:       record.Cost,
 		Currency:   record.Currency,
@@ -339,8 +339,8 @@ func toLogLine(record *receipt.Record) wire.LogLine {
 	}
 }
 
-// usageByClass returns the nonzero counters of usage, keyed by names such as "input" and "output".
-func usageByClass(usage *bulkhead.Usage) map[string]int64 {
+// usageCountsByBillingCategory returns the nonzero counters of usage, keyed by names such as "input" and "output".
+func usageCountsByBillingCategory(usage *bulkhead.Usage) map[string]int64 {
 	counts := map[string]int64{}
 	for class := range bulkhead.Class(bulkhead.NumClasses) {
 		if count := *usage.Counter(class); count != 0 {

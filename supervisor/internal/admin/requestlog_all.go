@@ -25,9 +25,9 @@ import (
 // costs or content, so the caller needs no permission from the tenants' owners.
 
 const (
-	// maxConcurrentQueries limits how many workers are queried at a time. It also limits how many tenants
+	// maxConcurrentWorkerQueries limits how many workers are queried at a time. It also limits how many tenants
 	// recentlyActiveTenants returns.
-	maxConcurrentQueries = 16
+	maxConcurrentWorkerQueries = 16
 	// workerQueryTimeout limits the query of one worker, which may have to start first.
 	workerQueryTimeout = 10 * time.Second
 
@@ -45,8 +45,8 @@ func (h *requestLogHandlers) listRequests(ctx context.Context, query *wire.Reque
 	if h.flushLedger != nil {
 		h.flushLedger() // The ledger determines which tenants were active.
 	}
-	tenants, params := tenantsAndParamsForRequestsQuery(h.view(), query)
-	return respond(h.mergeRequests(ctx, tenants, params, query.Limit)), nil
+	tenants, params := tenantsAndParamsForRequestsQuery(h.stateSnapshot(), query)
+	return respond(h.mergeTenantRequestLogs(ctx, tenants, params, query.Limit)), nil
 }
 
 // tenantsAndParamsForRequestsQuery returns the tenants whose logs may have requests that match query, and the parameters
@@ -58,7 +58,7 @@ func tenantsAndParamsForRequestsQuery(view *state.View, query *wire.RequestsQuer
 	} else if from.IsZero() {
 		from = time.Now().Add(-time.Hour)
 	}
-	params := lastAttemptFilterParams(&wire.LogsQuery{
+	params := finalAttemptLogQueryParams(&wire.LogsQuery{
 		Env:     query.Env,
 		Model:   query.Model,
 		Request: query.Request,
@@ -81,7 +81,7 @@ func tenantsAndParamsForRequestsQuery(view *state.View, query *wire.RequestsQuer
 	return tenants, params
 }
 
-// recentlyActiveTenants returns up to maxConcurrentQueries of the included tenants whose keys were used at
+// recentlyActiveTenants returns up to maxConcurrentWorkerQueries of the included tenants whose keys were used at
 // or after from, most recently used first.
 func recentlyActiveTenants(view *state.View, from time.Time, include func(bulkhead.TenantID) bool) []bulkhead.TenantID {
 	lastUsed := map[bulkhead.TenantID]int64{}
@@ -96,7 +96,7 @@ func recentlyActiveTenants(view *state.View, from time.Time, include func(bulkhe
 	tenants := slices.SortedFunc(maps.Keys(lastUsed), func(a, b bulkhead.TenantID) int {
 		return cmp.Or(cmp.Compare(lastUsed[b], lastUsed[a]), cmp.Compare(a, b))
 	})
-	return tenants[:min(len(tenants), maxConcurrentQueries)]
+	return tenants[:min(len(tenants), maxConcurrentWorkerQueries)]
 }
 
 // mayHaveUsageSince reports whether the ledger may have usage of the tenant at or after from. It looks one
@@ -115,12 +115,12 @@ func mayHaveUsageSince(view *state.View, tenant bulkhead.TenantID, from time.Tim
 	return time.Since(from) > day && len(view.UsageArchives(tenant)) > 0
 }
 
-// mergeRequests queries the workers of the tenants and returns the newest limit requests among all of them.
-func (h *requestLogHandlers) mergeRequests(ctx context.Context, tenants []bulkhead.TenantID, params url.Values, limit int) wire.Requests {
+// mergeTenantRequestLogs queries the workers of the tenants and returns the newest limit requests among all of them.
+func (h *requestLogHandlers) mergeTenantRequestLogs(ctx context.Context, tenants []bulkhead.TenantID, params url.Values, limit int) wire.Requests {
 	out := wire.Requests{Requests: []wire.RequestLine{}}
 	var mu sync.Mutex // guards out
 	var group errgroup.Group
-	group.SetLimit(maxConcurrentQueries)
+	group.SetLimit(maxConcurrentWorkerQueries)
 
 	for _, tenant := range tenants {
 		group.Go(func() error {
@@ -200,8 +200,8 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 		encoder := json.NewEncoder(out)
 		lastSeen := map[bulkhead.RequestID]time.Time{} // Polls overlap, so a request can be returned again.
 		cursors := lastSeenUsageSeqByTenant{}
-		cursors.advanceAll(h.view(), query.Tenant)
-		tenants, params := tenantsAndParamsForRequestsQuery(h.view(), query)
+		cursors.advanceAll(h.stateSnapshot(), query.Tenant)
+		tenants, params := tenantsAndParamsForRequestsQuery(h.stateSnapshot(), query)
 
 		for {
 			if err := authz.CallerFrom(ctx).Reauthorize(ctx, authz.Resource{}); err != nil {
@@ -209,7 +209,7 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 			}
 
 			polledAt := time.Now()
-			for _, line := range slices.Backward(h.mergeRequests(ctx, tenants, params, query.Limit).Requests) {
+			for _, line := range slices.Backward(h.mergeTenantRequestLogs(ctx, tenants, params, query.Limit).Requests) {
 				if _, isSent := lastSeen[line.RequestID]; !isSent {
 					_ = encoder.Encode(line) // flushToClient returns the error.
 				}
@@ -226,7 +226,7 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 			if !sleep(ctx, logFollowPollInterval) {
 				return nil
 			}
-			tenants = cursors.advanceAll(h.view(), query.Tenant)
+			tenants = cursors.advanceAll(h.stateSnapshot(), query.Tenant)
 		}
 	}), nil
 }
@@ -245,8 +245,8 @@ func (c lastSeenUsageSeqByTenant) advanceAll(view *state.View, tenantFilter stri
 
 func (h *requestLogHandlers) reportLatency(ctx context.Context, in *tenantFilterInput) (*response[wire.Latency], error) {
 	query := &wire.LogsQuery{Outcome: string(bulkhead.Served), From: time.Now().Add(-latencyWindow), Limit: latencySampleSize}
-	tenants := recentlyActiveTenants(h.view(), query.From, func(id bulkhead.TenantID) bool { return shouldListTenant(ctx, in.Tenant, id) })
-	sample := h.mergeRequests(ctx, tenants, lastAttemptFilterParams(query), query.Limit)
+	tenants := recentlyActiveTenants(h.stateSnapshot(), query.From, func(id bulkhead.TenantID) bool { return shouldListTenant(ctx, in.Tenant, id) })
+	sample := h.mergeTenantRequestLogs(ctx, tenants, finalAttemptLogQueryParams(query), query.Limit)
 
 	out := wire.Latency{Requests: len(sample.Requests), Unresponsive: sample.Unresponsive}
 	if len(sample.Requests) > 0 {

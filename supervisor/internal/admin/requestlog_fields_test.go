@@ -45,7 +45,7 @@ func setNonZero(t *testing.T, field reflect.Value) {
 }
 
 // A field that is added to receipt.Record must either appear in the request log or be listed here.
-func TestLogLineIncludesEveryRecordField(t *testing.T) {
+func TestRequestLogAPIExposesEveryFieldOfTheStoredRecord(t *testing.T) {
 	const (
 		sliceOnly = "the log lists requests, not the time for which GPU slices were held"
 		needsSalt = "the hash is meaningless without the salt"

@@ -63,7 +63,7 @@ func TestRequestLogRejectsInvalidQueries(t *testing.T) {
 	f.expect(400, "GET", "/logs?tenant=acme&grep=.*", nil) // A phrase without words would match every text.
 }
 
-func TestTruncatedRequestLogAbortsTheResponse(t *testing.T) {
+func TestResponseIsAbortedIfReadingTheRequestLogFailsMidway(t *testing.T) {
 	f := newAcmeFixture(t)
 	commitThreeRequests(f)
 	f.Workers.SetTruncate(true)

@@ -21,7 +21,7 @@ func (h *sessionHandlers) register(api *API) {
 	registerOperation(api, get("whoami", "/whoami", "Show the caller's identity, roles and permitted operations"),
 		authzResourceFuncForPlatform[noInput](""), whoami)
 	registerOperation(api, get("sign-in", "/sign-in", "List the identity providers; needs no token"),
-		authzResourceFuncForPlatform[noInput](""), h.listProviders)
+		authzResourceFuncForPlatform[noInput](""), h.listIdentityProviders)
 	registerOperation(api, post("console-link", "/console/links",
 		"Create a link that signs one browser in to this node's console as the caller"),
 		authzResourceFuncForPlatform[WriteInput]("console"), h.createConsoleLink)
@@ -56,7 +56,7 @@ func whoami(ctx context.Context, _ *noInput) (*response[wire.Whoami], error) {
 	return respond(out), nil
 }
 
-func (h *sessionHandlers) listProviders(context.Context, *noInput) (*response[wire.SignIn], error) {
+func (h *sessionHandlers) listIdentityProviders(context.Context, *noInput) (*response[wire.SignIn], error) {
 	out := h.signIn
 	if out.Providers == nil {
 		out.Providers = []wire.SignInProvider{}

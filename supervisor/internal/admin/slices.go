@@ -14,7 +14,7 @@ import (
 // gpuSliceHandlers serves the operations that report on GPUs and their slices, the partitions of a GPU that are
 // allocated to tenants.
 type gpuSliceHandlers struct {
-	*base
+	*handlerBase
 	membership Membership
 }
 
@@ -25,7 +25,7 @@ func (h *gpuSliceHandlers) register(api *API) {
 		h.authzResourceFuncForList("slices"), h.listSlices)
 	registerOperation(api, post("plan-slices", "/slices/plan",
 		"Report where claims would fit and which slices would have to move; changes nothing"),
-		authzResourceFuncForPlatform[planSlicesInput]("plan of slices"), h.planSlices)
+		authzResourceFuncForPlatform[gpuPlacementPreviewInput]("plan of slices"), h.planSlices)
 }
 
 func (h *gpuSliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[wire.Hardware], error) {
@@ -34,7 +34,7 @@ func (h *gpuSliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[
 		return nil, err
 	}
 
-	view := h.view()
+	view := h.stateSnapshot()
 	nodes := []wire.NodeHardware{}
 	for _, offer := range view.Offers() {
 		member, _ := findNode(status, offer.Node)
@@ -63,20 +63,20 @@ func (h *gpuSliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[
 // device, omitting profiles that do not fit.
 func freeGPUSlicesByProfile(device gpu.Device, allocations []gpu.Allocation) []wire.FreeSlices {
 	free := []wire.FreeSlices{}
-	if count := countFittingSlices(device, allocations, gpu.Request{Whole: true}); count > 0 {
+	if count := countFittingGPUSlices(device, allocations, gpu.Request{Whole: true}); count > 0 {
 		free = append(free, wire.FreeSlices{Profile: "whole", Count: count})
 	}
 	for _, profile := range device.Profiles {
-		if count := countFittingSlices(device, allocations, gpu.Request{Profile: profile.Name}); count > 0 {
+		if count := countFittingGPUSlices(device, allocations, gpu.Request{Profile: profile.Name}); count > 0 {
 			free = append(free, wire.FreeSlices{Profile: profile.Name, Count: count})
 		}
 	}
 	return free
 }
 
-// countFittingSlices returns how many times request fits on device in addition to allocations. It ignores the
+// countFittingGPUSlices returns how many times request fits on device in addition to allocations. It ignores the
 // host's CPU and memory.
-func countFittingSlices(device gpu.Device, allocations []gpu.Allocation, request gpu.Request) int {
+func countFittingGPUSlices(device gpu.Device, allocations []gpu.Allocation, request gpu.Request) int {
 	inventory := gpu.Inventory{Host: gpu.Resources{CPUMilli: math.MaxInt64, MemoryBytes: math.MaxInt64}, GPUs: []gpu.Device{device}}
 	allocations = slices.Clip(allocations)
 	for count := 0; ; count++ {
@@ -89,7 +89,7 @@ func countFittingSlices(device gpu.Device, allocations []gpu.Allocation, request
 }
 
 func (h *gpuSliceHandlers) listSlices(ctx context.Context, in *tenantFilterInput) (*response[wire.Slices], error) {
-	view := h.view()
+	view := h.stateSnapshot()
 	out := wire.Slices{Slices: []wire.Slice{}}
 	for _, claim := range view.Objects(manifest.KindSliceClaim) {
 		if shouldListTenant(ctx, in.Tenant, claim.Tenant) {

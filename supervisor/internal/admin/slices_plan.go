@@ -15,11 +15,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-type planSlicesInput struct{ Body wire.Objects }
+type gpuPlacementPreviewInput struct{ Body wire.Objects }
 
 // planSlices simulates on which nodes and GPUs the submitted SliceClaim objects would be placed, one tenant
 // after another.
-func (h *gpuSliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*response[wire.SlicePlan], error) {
+func (h *gpuSliceHandlers) planSlices(ctx context.Context, in *gpuPlacementPreviewInput) (*response[wire.SlicePlan], error) {
 	var problems []manifest.Problem
 	var tenants []bulkhead.TenantID
 	for _, object := range in.Body.Objects {
@@ -39,7 +39,7 @@ func (h *gpuSliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) 
 	if err != nil {
 		return nil, err
 	}
-	planner := newSlicePlanner(h.view(), status, in.Body.Objects)
+	planner := newSlicePlanner(h.stateSnapshot(), status, in.Body.Objects)
 	slices.Sort(tenants)
 	for _, tenant := range slices.Compact(tenants) {
 		if err := ctx.Err(); err != nil {
@@ -52,14 +52,14 @@ func (h *gpuSliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) 
 
 // gpuSlicePlanner simulates the placement of slice claims (requests for a part of a GPU) on nodes.
 type gpuSlicePlanner struct {
-	view             *state.View
-	submittedObjects []manifest.Object
-	nodes            []plannedNode
-	unplacedClaims   []wire.PlannedSlice // requested GPU slices that fit on no node, with the reasons
+	view                  *state.View
+	submittedObjects      []manifest.Object
+	nodes                 []simulatedGPUNode
+	unplacedSliceRequests []wire.PlannedSlice // requested GPU slices that fit on no node, with the reasons
 }
 
-// plannedNode is a node with the GPU slice claims that the simulation has placed on it.
-type plannedNode struct {
+// simulatedGPUNode is a node with the GPU slice claims that the simulation has placed on it.
+type simulatedGPUNode struct {
 	placement.Node
 	unchangedSlices  []gpu.Allocation // GPU slices that stay, because their request is unchanged
 	newSliceRequests []gpu.Request    // requests for which a new GPU slice must be allocated
@@ -69,12 +69,12 @@ type plannedNode struct {
 
 // nodeCandidate is the result of trying to place one tenant's GPU slice claims on one node.
 type nodeCandidate struct {
-	nodeIndex int         // position in gpuSlicePlanner.nodes
-	node      plannedNode // the node after placing those GPU slice requests that fit
-	// rejectionsByClaim maps the name of each GPU slice request that does not fit on the node to the reason.
-	rejectionsByClaim map[string]string
-	canRunTenant      bool  // false if the node cannot run the tenant at all
-	rank              []int // sort key of this node; the lexicographically lowest is chosen
+	nodeIndex int              // position in gpuSlicePlanner.nodes
+	node      simulatedGPUNode // the node after placing those GPU slice requests that fit
+	// rejectionReasonBySliceName maps the name of each GPU slice request that does not fit on the node to the reason.
+	rejectionReasonBySliceName map[string]string
+	canRunTenant               bool  // false if the node cannot run the tenant at all
+	rank                       []int // sort key of this node; the lexicographically lowest is chosen
 }
 
 // newSlicePlanner returns a planner that starts from the current GPU allocations. It leaves out the allocations
@@ -90,7 +90,7 @@ func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []m
 	for _, offer := range view.Offers() {
 		node, _ := view.Node(offer.Node)
 		member, _ := findNode(status, offer.Node)
-		p.nodes = append(p.nodes, plannedNode{Node: placement.Node{
+		p.nodes = append(p.nodes, simulatedGPUNode{Node: placement.Node{
 			ID:          offer.Node,
 			DiskID:      node.DiskID,
 			Draining:    node.Draining,
@@ -122,7 +122,7 @@ func (p *gpuSlicePlanner) placeTenant(id bulkhead.TenantID) {
 	reasons := map[string][]string{} // for each GPU slice request, why each node cannot take it
 	for i := range p.nodes {
 		candidate := p.tryNode(i, tenant)
-		for claim, reason := range candidate.rejectionsByClaim {
+		for claim, reason := range candidate.rejectionReasonBySliceName {
 			reasons[claim] = append(reasons[claim], candidate.node.ID+": "+reason)
 		}
 		if candidate.canRunTenant && (best == nil || slices.Compare(candidate.rank, best.rank) < 0) {
@@ -135,10 +135,10 @@ func (p *gpuSlicePlanner) placeTenant(id bulkhead.TenantID) {
 
 	for _, claim := range tenant.Claims {
 		_, isSubmitted := p.submittedClaim(claim.Tenant, claim.Claim)
-		isPlaced := best != nil && best.rejectionsByClaim[claim.Claim] == ""
+		isPlaced := best != nil && best.rejectionReasonBySliceName[claim.Claim] == ""
 		if isSubmitted && !isPlaced {
 			reason := cmp.Or(strings.Join(reasons[claim.Claim], "; "), "no node offers resources for slices")
-			p.unplacedClaims = append(p.unplacedClaims, wire.PlannedSlice{Tenant: claim.Tenant, Claim: claim.Claim, Reason: reason})
+			p.unplacedSliceRequests = append(p.unplacedSliceRequests, wire.PlannedSlice{Tenant: claim.Tenant, Claim: claim.Claim, Reason: reason})
 		}
 	}
 }
@@ -211,14 +211,14 @@ func (p *gpuSlicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandi
 	}
 
 	newMoves := len(node.gpuArrangement.Moves) - len(p.nodes[index].gpuArrangement.Moves)
-	rank := candidateRank(len(rejected), newMoves, node.ID == tenant.Assigned)
-	return &nodeCandidate{nodeIndex: index, node: node, rejectionsByClaim: rejected, canRunTenant: tenantRejection == "", rank: rank}
+	rank := gpuNodeSortKey(len(rejected), newMoves, node.ID == tenant.Assigned)
+	return &nodeCandidate{nodeIndex: index, node: node, rejectionReasonBySliceName: rejected, canRunTenant: tenantRejection == "", rank: rank}
 }
 
-// candidateRank returns the sort key of a node for a tenant's GPU slice claims; the lowest key wins. Nodes that
+// gpuNodeSortKey returns the sort key of a node for a tenant's GPU slice claims; the lowest key wins. Nodes that
 // fit all claims come first, ordered by how few other slices must move, with ties going to the tenant's current
 // node. Among the remaining nodes the current one comes first, and then those that reject the fewest claims.
-func candidateRank(rejectedClaims, moves int, isCurrentNode bool) []int {
+func gpuNodeSortKey(rejectedClaims, moves int, isCurrentNode bool) []int {
 	relocation := 1
 	if isCurrentNode {
 		relocation = 0
@@ -232,7 +232,7 @@ func candidateRank(rejectedClaims, moves int, isCurrentNode bool) []int {
 // result returns the planned placement of the submitted claims, sorted by tenant and name, and the existing GPU
 // slices that must move to make room.
 func (p *gpuSlicePlanner) result() wire.SlicePlan {
-	plan := wire.SlicePlan{Claims: p.unplacedClaims, Moves: []wire.PlannedMove{}}
+	plan := wire.SlicePlan{Claims: p.unplacedSliceRequests, Moves: []wire.PlannedMove{}}
 	for _, node := range p.nodes {
 		addClaim := func(tenant, claim string, at gpu.SlicePlacement) {
 			plan.Claims = append(plan.Claims, wire.PlannedSlice{Tenant: tenant, Claim: claim, Node: node.ID, Placement: &at})

@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-func sliceClaim(tenant bulkhead.TenantID, name, spec string) string {
+func gpuSliceClaimManifest(tenant bulkhead.TenantID, name, spec string) string {
 	return fmt.Sprintf("kind: SliceClaim\nmetadata: {name: %s, tenant: %s}\nspec: %s\n", name, tenant, spec)
 }
 
@@ -47,7 +47,7 @@ func newGPUFixture(t *testing.T) *fixture {
 	f.propose(&command.OfferSlices{Node: "n2", Inventory: gpu.Inventory{Host: host}})
 
 	bindSmallSlice := func(tenant bulkhead.TenantID, start int) {
-		f.apply(sliceClaim(tenant, "small", "{profile: 1g.18gb, cpu: 1}"))
+		f.apply(gpuSliceClaimManifest(tenant, "small", "{profile: 1g.18gb, cpu: 1}"))
 		placement := &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 1000}, GPU: "GPU-a", Profile: "1g.18gb", Start: start, Size: 1}
 		f.propose(&command.BindSlice{Tenant: tenant, Claim: "small", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: placement})
 	}
@@ -56,12 +56,12 @@ func newGPUFixture(t *testing.T) *fixture {
 	return f
 }
 
-// planNewClaim returns the planned placement of a new request for a GPU slice, and the number of existing slices
+// previewGPUSlicePlacement returns the planned placement of a new request for a GPU slice, and the number of existing slices
 // that must move to make room.
-func planNewClaim(f *fixture, tenant bulkhead.TenantID, spec string) (planned wire.PlannedSlice, moves int) {
+func previewGPUSlicePlacement(f *fixture, tenant bulkhead.TenantID, spec string) (planned wire.PlannedSlice, moves int) {
 	f.t.Helper()
 	var plan wire.SlicePlan
-	f.expect(200, "POST", "/slices/plan", wire.Objects{Objects: f.parseManifest(sliceClaim(tenant, "new", spec))}).decode(&plan)
+	f.expect(200, "POST", "/slices/plan", wire.Objects{Objects: f.parseManifest(gpuSliceClaimManifest(tenant, "new", spec))}).decode(&plan)
 	i := slices.IndexFunc(plan.Claims, func(claim wire.PlannedSlice) bool { return claim.Claim == "new" })
 	if i < 0 {
 		f.t.Fatalf("the plan %+v omits the new claim", plan)
@@ -88,7 +88,7 @@ func TestGPUPlacementPreviewAssignsANodeOrExplainsWhyRequestDoesNotFit(t *testin
 		{name: "too large", tenant: "acme", spec: "{cpu: 9}", reason: "n1: the node gives model servers 8 cores"},
 	}
 	for _, tt := range tests {
-		got, moves := planNewClaim(f, tt.tenant, tt.spec)
+		got, moves := previewGPUSlicePlacement(f, tt.tenant, tt.spec)
 		isPlaced := got.Placement != nil
 		if got.Node != tt.node || isPlaced != (tt.node != "") || moves != tt.moves || !strings.HasPrefix(got.Reason, tt.reason) {
 			t.Errorf("%s: got %+v with %d moves", tt.name, got, moves)
@@ -96,7 +96,7 @@ func TestGPUPlacementPreviewAssignsANodeOrExplainsWhyRequestDoesNotFit(t *testin
 	}
 
 	f.membership.UpdateStatus(func(status *wire.ClusterStatus) { status.Nodes[1].Alive = false })
-	if got, _ := planNewClaim(f, "spare", "{cpu: 8}"); !strings.Contains(got.Reason, "n2: is down") {
+	if got, _ := previewGPUSlicePlacement(f, "spare", "{cpu: 8}"); !strings.Contains(got.Reason, "n2: is down") {
 		t.Errorf("while n2 is down: got %+v", got)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // tenantHandlers serves the operations that list tenants and control their workers.
 type tenantHandlers struct {
-	*base
+	*handlerBase
 	membership   Membership
 	workerStatus func(ctx context.Context, tenant bulkhead.TenantID) (wire.Worker, error)
 }
@@ -43,7 +43,7 @@ func (h *tenantHandlers) listTenants(ctx context.Context, query *wire.TenantsQue
 		failures[unassigned.Tenant] = unassigned.Reason
 	}
 
-	view := h.view()
+	view := h.stateSnapshot()
 	out := wire.Tenants{Tenants: []wire.TenantRow{}}
 	for _, id := range view.Tenants() {
 		if string(id) <= query.After || !strings.Contains(string(id), query.Search) {
@@ -92,7 +92,7 @@ func toTenantRow(view *state.View, id bulkhead.TenantID, failure string) wire.Te
 func (h *tenantHandlers) authzResourceFuncForSuspension(suspended bool) authz.DescribeFunc[tenantWriteInput] {
 	return func(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
 		resource, err := h.authzResourceForTenant(in.Tenant)
-		if tenant, ok := h.view().Tenant(bulkhead.TenantID(in.Tenant)); ok {
+		if tenant, ok := h.stateSnapshot().Tenant(bulkhead.TenantID(in.Tenant)); ok {
 			resource.Before = map[string]bool{"suspended": tenant.Suspended}
 		}
 		resource.After = map[string]bool{"suspended": suspended}
@@ -126,7 +126,7 @@ func (h *tenantHandlers) authzResourceForResetLog(_ context.Context, in *tenantW
 func (h *tenantHandlers) resetRequestLog(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
 	const action = "renew log"
 	id := bulkhead.TenantID(in.Tenant)
-	before, _ := h.view().Tenant(id)
+	before, _ := h.stateSnapshot().Tenant(id)
 
 	// The commands that suspend and resume the tenant get random command IDs, because a repeated request must
 	// execute them again.

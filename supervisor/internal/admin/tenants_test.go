@@ -17,7 +17,7 @@ func TestTenantCanBeSuspendedAndResumed(t *testing.T) {
 		if want := action == "suspend"; stored.Suspended != want || reported.Suspended != want {
 			t.Errorf("after %s: stored %+v, reported %+v", action, stored, reported)
 		}
-		f.checkAwaitedTenants("acme")
+		f.checkAPIWaitedForConfigOfTenants("acme")
 	}
 	f.expect(404, "POST", "/tenants/ghost/suspend", nil)
 }

@@ -48,7 +48,7 @@ func TestIdenticalPluginBinariesAreStoredOnce(t *testing.T) {
 	}
 }
 
-func TestPluginInUseIsNeitherRemovedNorPruned(t *testing.T) {
+func TestPluginInUseCannotBeDeletedDirectlyOrByApplyWithPrune(t *testing.T) {
 	const provider = "kind: Provider\nmetadata: {name: p}\nspec: {adapter: special, base_url: \"https://x.example\"}\n"
 	f := newFixture(t)
 	f.withBinaryBody().expect(200, "PUT", "/plugins/special", elfMagic)

@@ -27,7 +27,7 @@ type Usage interface {
 
 // usageHandlers serves the reports on usage and limits.
 type usageHandlers struct {
-	*base
+	*handlerBase
 	usage   Usage
 	workers Workers
 }
@@ -141,7 +141,7 @@ func (h *usageHandlers) authzResourceForLimits(_ context.Context, in *wire.Limit
 
 func (h *usageHandlers) listLimits(ctx context.Context, in *wire.LimitsQuery) (*response[[]control.LimitStatus], error) {
 	tenant := bulkhead.TenantID(in.Tenant)
-	view := h.view()
+	view := h.stateSnapshot()
 	if in.Key != "" {
 		key, ok := view.Key(bulkhead.KeyID(in.Key))
 		if !ok || key.Tenant != tenant {

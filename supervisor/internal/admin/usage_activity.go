@@ -15,9 +15,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// activityUpdateInterval is the time between two updates of the live activity stream. It is also the timeout for
+// liveUsageUpdateInterval is the time between two updates of the live activity stream. It is also the timeout for
 // asking a worker how much of its limits is used.
-const activityUpdateInterval = 2 * time.Second
+const liveUsageUpdateInterval = 2 * time.Second
 
 func (h *usageHandlers) authzResourceForActivity(ctx context.Context, query *wire.ActivityQuery) (authz.Resource, error) {
 	return h.authzResourceForListOrNotFound(ctx, query.Tenant, "activity")
@@ -26,13 +26,13 @@ func (h *usageHandlers) authzResourceForActivity(ctx context.Context, query *wir
 // watchActivity streams periodic snapshots (frames) of the tenants' request rates, usage and limits. It computes
 // the first frame before responding, so that an error can still be sent as a problem document.
 func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQuery) (*huma.StreamResponse, error) {
-	stream := &activityStream{
+	stream := &liveUsageStream{
 		handlers:          h,
 		query:             query,
 		lastRequestCounts: map[bulkhead.TenantID]int64{},
 		wasActive:         map[bulkhead.TenantID]bool{},
 	}
-	frame, err := stream.nextFrame(ctx)
+	frame, err := stream.nextUsageUpdate(ctx)
 	if err != nil {
 		return nil, h.toHTTPError("watch activity", err)
 	}
@@ -46,11 +46,11 @@ func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQ
 			if err := out.flushToClient(); err != nil {
 				return err
 			}
-			if !sleep(ctx, time.Until(frame.At.Add(activityUpdateInterval))) {
+			if !sleep(ctx, time.Until(frame.At.Add(liveUsageUpdateInterval))) {
 				return nil
 			}
 
-			frame, err = stream.nextFrame(ctx)
+			frame, err = stream.nextUsageUpdate(ctx)
 			if err != nil {
 				return err
 			}
@@ -58,18 +58,18 @@ func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQ
 	}), nil
 }
 
-// activityStream holds the state that one live stream of tenant usage keeps between its periodic updates (frames).
-type activityStream struct {
+// liveUsageStream holds the state that one live stream of tenant usage keeps between its periodic updates (frames).
+type liveUsageStream struct {
 	handlers *usageHandlers
 	query    *wire.ActivityQuery
 
-	lastFrameAt       time.Time
+	lastUpdateAt      time.Time
 	lastRequestCounts map[bulkhead.TenantID]int64 // each tenant's requests today, as of the previous update
 	wasActive         map[bulkhead.TenantID]bool  // true for tenants with requests since the stream started
 }
 
-// nextFrame returns the current activity of the tenants that the caller may see.
-func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
+// nextUsageUpdate returns the current activity of the tenants that the caller may see.
+func (s *liveUsageStream) nextUsageUpdate(ctx context.Context) (wire.Activity, error) {
 	query := ledgerQuery(ctx, wire.UsageFilter{From: "today", To: "today", Tenant: s.query.Tenant})
 	query.By = []string{"tenant"}
 	rows, err := s.handlers.usage.Report(query)
@@ -78,7 +78,7 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 	}
 	today, sortCosts := sumByTenant(rows)
 
-	view := s.handlers.view()
+	view := s.handlers.stateSnapshot()
 	tenants := []wire.TenantActivity{}
 	for _, id := range view.Tenants() {
 		if !shouldListTenant(ctx, s.query.Tenant, id) {
@@ -91,14 +91,14 @@ func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
 
 		// The difference is negative just after midnight, when the daily count restarts
 		newRequests := activity.Requests - s.lastRequestCounts[id]
-		if newRequests > 0 && !s.lastFrameAt.IsZero() {
-			activity.Rate = float64(newRequests) / query.Now.Sub(s.lastFrameAt).Seconds()
+		if newRequests > 0 && !s.lastUpdateAt.IsZero() {
+			activity.Rate = float64(newRequests) / query.Now.Sub(s.lastUpdateAt).Seconds()
 			s.wasActive[id] = true
 		}
 		s.lastRequestCounts[id] = activity.Requests
 		tenants = append(tenants, activity)
 	}
-	s.lastFrameAt = query.Now
+	s.lastUpdateAt = query.Now
 
 	slices.SortFunc(tenants, func(a, b wire.TenantActivity) int {
 		if s.wasActive[a.Tenant] == s.wasActive[b.Tenant] {
@@ -142,7 +142,7 @@ func sumByTenant(rows []ledger.Row) (sums map[bulkhead.TenantID]wire.TenantActiv
 // addLimitsClosestToExhaustion queries the tenants' workers in parallel for the limit that is closest to exhaustion. It
 // does not wake the worker of a tenant that had no request today.
 func (h *usageHandlers) addLimitsClosestToExhaustion(ctx context.Context, tenants []wire.TenantActivity) {
-	ctx, cancel := context.WithTimeout(ctx, activityUpdateInterval)
+	ctx, cancel := context.WithTimeout(ctx, liveUsageUpdateInterval)
 	defer cancel()
 
 	var wg sync.WaitGroup

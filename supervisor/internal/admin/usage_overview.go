@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// maxTopTenants is how many of the most expensive tenants the overview lists in wire.Overview.Top.
-const maxTopTenants = 10
+// maxTopSpendersInOverview is how many of the most expensive tenants the overview lists in wire.Overview.Top.
+const maxTopSpendersInOverview = 10
 
 func (h *usageHandlers) getOverview(ctx context.Context, in *tenantFilterInput) (*response[wire.Overview], error) {
 	query := ledgerQuery(ctx, wire.UsageFilter{From: "today", Tenant: in.Tenant})
@@ -27,7 +27,7 @@ func (h *usageHandlers) getOverview(ctx context.Context, in *tenantFilterInput) 
 	out := wire.Overview{Totals: make([]wire.Spending, 1), Top: []wire.Spending{}}
 	budgets := map[bulkhead.TenantID]*bulkhead.Total{}
 	var totalBudget bulkhead.Total
-	h.view().RangeTenantSpecs(func(id bulkhead.TenantID, spec *manifest.Tenant) {
+	h.stateSnapshot().RangeTenantSpecs(func(id bulkhead.TenantID, spec *manifest.Tenant) {
 		if !shouldListTenant(ctx, in.Tenant, id) {
 			return
 		}
@@ -69,15 +69,15 @@ func addToCurrencyTotal(totals []wire.Spending, row *ledger.Row, hasBudget bool)
 }
 
 // insertIfAmongTopSpenders inserts a tenant's row into top, which is sorted by descending cost, if it is among the
-// maxTopTenants most expensive. That is cheaper than sorting all rows.
+// maxTopSpendersInOverview most expensive. That is cheaper than sorting all rows.
 func insertIfAmongTopSpenders(top []wire.Spending, tenant bulkhead.TenantID, row *ledger.Row, budget *bulkhead.Total) []wire.Spending {
 	rank := sort.Search(len(top), func(i int) bool { return top[i].Cost.Cmp(row.Cost) < 0 })
-	if rank >= maxTopTenants {
+	if rank >= maxTopSpendersInOverview {
 		return top
 	}
 	spending := wire.Spending{Tenant: tenant, Budget: budget}
 	addSpending(&spending, row, budget != nil)
-	return slices.Insert(top[:min(len(top), maxTopTenants-1)], rank, spending)
+	return slices.Insert(top[:min(len(top), maxTopSpendersInOverview-1)], rank, spending)
 }
 
 // addSpending adds the totals of row to spending. hasBudget tells whether the row's tenant has a daily budget.

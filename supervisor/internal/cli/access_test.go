@@ -21,7 +21,7 @@ func TestWhoamiShowsRolesAndOperations(t *testing.T) {
 	}
 }
 
-func TestGrantCanBeCreatedListedAndRevoked(t *testing.T) {
+func TestLogAccessGrantCanBeCreatedListedAndRevoked(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
@@ -64,7 +64,7 @@ func TestReasonFlagIsValidatedAndAudited(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", strings.Repeat("x", 513))
 }
 
-func TestClusterRemoveRequiresReason(t *testing.T) {
+func TestRemovingANodeRequiresAReasonForTheAuditLog(t *testing.T) {
 	t.Parallel()
 	s, _, membership, _ := startClusterMember(t)
 	s.mustFail(cli.ExitFailure, "give a reason with --reason TEXT", "cluster", "remove", "n3")

@@ -62,7 +62,7 @@ func (a *app) alertsCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) usageDigestCommand() *cobra.Command {
+func (a *app) dailyUsageReportCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
 		Use: "digest --tenant T", Short: "Print the daily digest of yesterday's usage", Args: noArgs,

@@ -70,7 +70,7 @@ func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bo
 	if result.DryRun && !body.DryRun { // The change is destructive, so the server returned only the plan.
 		body.DryRunIfDestructive = false
 		body.PlanDigest = result.PlanDigest // Apply only the plan that the user confirms.
-		fmt.Fprint(a.streams.Err, formatPlan(result))
+		fmt.Fprint(a.streams.Err, formatPlannedChanges(result))
 		if err := a.confirm(ctx, false); err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bo
 			return withSourceLocations(err, docs)
 		}
 	}
-	return a.printApplied(result)
+	return a.printApplyResult(result)
 }
 
 // readManifests reads all files and reports their errors together. An object may be defined only once.
@@ -217,7 +217,7 @@ func withSourceLocations(err error, docs []documents.Document) error {
 	return fmt.Errorf("%w: %w", errInvalidManifest, found)
 }
 
-func (a *app) printApplied(result wire.Applied) error {
+func (a *app) printApplyResult(result wire.Applied) error {
 	out, err := a.standardOutputFormat()
 	if err != nil {
 		return err
@@ -237,11 +237,11 @@ func (a *app) printApplied(result wire.Applied) error {
 	if out != output.FormatTable {
 		return a.print(t, result)
 	}
-	return output.Write(a.streams.Out, []byte(formatPlan(result)))
+	return output.Write(a.streams.Out, []byte(formatPlannedChanges(result)))
 }
 
-// formatPlan describes a plan for a human reader: the changes, their side effects, and a summary.
-func formatPlan(result wire.Applied) string {
+// formatPlannedChanges describes a plan for a human reader: the changes, their side effects, and a summary.
+func formatPlannedChanges(result wire.Applied) string {
 	var b strings.Builder
 	b.WriteString(printableLines(result.Plan.String()))
 	for _, effect := range result.Effects {

@@ -34,7 +34,7 @@ func (a *app) auditCommand() *cobra.Command {
 	var f auditFilter
 	l := &recordPrinter{app: a, logName: "audit log", toCells: auditRecordTableCells}
 	l.Columns = []string{"at", "seq", "phase", "action", "actor", "role", "address", "object", "result", "reason", "request", "log"}
-	l.shortColumns = []string{"at", "action", "actor", "object", "result", "reason"}
+	l.defaultTableColumns = []string{"at", "action", "actor", "object", "result", "reason"}
 	c := &cobra.Command{
 		Use: "audit", Short: "Search the audit log, newest first (-o json prints one object per line)", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -51,7 +51,7 @@ func (a *app) auditCommand() *cobra.Command {
 				return err
 			}
 			if f.allLogs {
-				l.shortColumns = append(l.shortColumns, "log")
+				l.defaultTableColumns = append(l.defaultTableColumns, "log")
 				return searchAllAuditLogs(cmd.Context(), api, q, l.print)
 			}
 			return api.SearchAudit(cmd.Context(), q, l.print)
@@ -75,7 +75,7 @@ func (a *app) auditCommand() *cobra.Command {
 		c.MarkFlagsMutuallyExclusive("all", one)
 	}
 	addLimitFlag(c, &l.maxRecords)
-	c.AddCommand(a.auditVerifyCommand(), a.auditExportCommand(), a.auditKeyCommand(), a.auditCoverageCommand())
+	c.AddCommand(a.auditVerifyCommand(), a.auditExportCommand(), a.auditPublicKeyCommand(), a.auditComplianceControlsCommand())
 	return c
 }
 

@@ -14,14 +14,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func startAuditedNode(t *testing.T) (*shell, string) {
+func startNodeWithRealAuditLog(t *testing.T) (*shell, string) {
 	f, key := admintest.NewAudited(t)
 	return newShell(t, f.URL), key
 }
 
 func TestAuditCommandPrintsAndVerifiesLog(t *testing.T) {
 	t.Parallel()
-	s, _ := startAuditedNode(t)
+	s, _ := startNodeWithRealAuditLog(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest), "--reason", "new team")
 	out := s.mustRun("audit", "--tenant", "acme", "--action", "apply", "--since", "10000h", "-o", "json")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
@@ -55,9 +55,9 @@ func TestAuditCommandPrintsAndVerifiesLog(t *testing.T) {
 	}
 }
 
-func TestAuditAllMergesLogsNewestFirst(t *testing.T) {
+func TestAuditCommandWithAllFlagMergesAuditLogsNewestFirst(t *testing.T) {
 	t.Parallel()
-	s, _ := startAuditedNode(t)
+	s, _ := startNodeWithRealAuditLog(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	s.mustRun("apply", "-f", s.tempFile("bank.yaml", "kind: Tenant\nmetadata: {name: bank}\nspec: {owner: o@bank.example, cost_center: CC-2}\n"))
 	s.mustRun("apply", "-f",
@@ -84,9 +84,9 @@ func TestAuditAllMergesLogsNewestFirst(t *testing.T) {
 	}
 }
 
-func TestAuditExportVerifiesWithoutANode(t *testing.T) {
+func TestExportedAuditLogCanBeVerifiedOffline(t *testing.T) {
 	t.Parallel()
-	s, key := startAuditedNode(t)
+	s, key := startNodeWithRealAuditLog(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	file := filepath.Join(t.TempDir(), "acme.audit")
 	s.mustRun("audit", "export", "--log", "tenant/acme", "-f", file)

@@ -83,12 +83,12 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 	if err := a.print(auditVerifyTable(reports), reports); err != nil {
 		return err
 	}
-	return verificationError(reports, summary.OK)
+	return auditLogVerificationError(reports, summary.OK)
 }
 
-// verificationError returns nil if the node's overall result (ok) and the report of every audit log say that the
+// auditLogVerificationError returns nil if the node's overall result (ok) and the report of every audit log say that the
 // logs are intact. Otherwise it returns an error that lists the damage.
-func verificationError(reports []auditlog.LogReport, ok bool) error {
+func auditLogVerificationError(reports []auditlog.LogReport, ok bool) error {
 	var lines []string
 	for _, r := range reports {
 		ok = ok && r.OK
@@ -170,7 +170,7 @@ func auditExportReportTable(r auditlog.BundleReport) output.Table {
 	return t
 }
 
-func (a *app) auditKeyCommand() *cobra.Command {
+func (a *app) auditPublicKeyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "key", Short: "Print the public key that verifies exports; store it where it cannot be replaced", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -251,7 +251,7 @@ func (a *app) exportAudit(ctx context.Context, api *client.Client, q wire.AuditL
 	return a.print(auditExportReportTable(report), report)
 }
 
-func (a *app) auditCoverageCommand() *cobra.Command {
+func (a *app) auditComplianceControlsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "coverage", Short: "Map audit events to the requirements of PCI DSS, ISO 27001 and NIST 800-53", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {

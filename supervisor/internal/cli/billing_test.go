@@ -42,7 +42,7 @@ func TestBillingMonthCanBeReconciledFinalizedAndItsStatementVerified(t *testing.
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5",
 		Usage: bulkhead.Usage{Input: 1000, Output: 200}, Cost: 3_000_000_000, Currency: "USD",
 	})
-	checkReconciliation(t, s)
+	checkInvoiceReconciliation(t, s)
 
 	f.CommitReceipts(t, receipt.Receipt{
 		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08",
@@ -50,18 +50,18 @@ func TestBillingMonthCanBeReconciledFinalizedAndItsStatementVerified(t *testing.
 		Final:     true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 	})
-	checkCorrections(t, s)
+	checkBillingCorrections(t, s)
 
 	s.mustFail(cli.ExitUsage, "not a month such as", "statement", "show", "january", "--tenant", "acme")
 	s.mustFail(cli.ExitFailure, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	checkStatement(t, s, f.URL, key)
+	checkBillingStatement(t, s, f.URL, key)
 }
 
-// checkReconciliation compares matching, differing and invalid invoices with the usage of January 7.
-func checkReconciliation(t *testing.T, s *shell) {
+// checkInvoiceReconciliation compares matching, differing and invalid invoices with the usage of January 7.
+func checkInvoiceReconciliation(t *testing.T, s *shell) {
 	t.Helper()
 	invoice := func(outputCost string) string {
 		return s.tempFile("costs.csv", `start_time_iso,amount_value,amount_currency,quantity,line_item
@@ -99,9 +99,9 @@ func checkReconciliation(t *testing.T, s *shell) {
 	}
 }
 
-// checkCorrections records the actual cost of a provider call that was interrupted on January 8, and then records a
+// checkBillingCorrections records the actual cost of a provider call that was interrupted on January 8, and then records a
 // refund.
-func checkCorrections(t *testing.T, s *shell) {
+func checkBillingCorrections(t *testing.T, s *shell) {
 	t.Helper()
 	broken := s.tempFile("broken.csv",
 		"start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")
@@ -129,8 +129,8 @@ func checkCorrections(t *testing.T, s *shell) {
 	}
 }
 
-// checkStatement shows, saves and verifies the statement of January. key is the cluster's public key.
-func checkStatement(t *testing.T, s *shell, nodeURL, key string) {
+// checkBillingStatement shows, saves and verifies the statement of January. key is the cluster's public key.
+func checkBillingStatement(t *testing.T, s *shell, nodeURL, key string) {
 	t.Helper()
 	if out := s.mustRun("statement", "list"); !strings.Contains(out, "2026-01") {
 		t.Errorf("closed months:\n%s", out)
@@ -191,7 +191,7 @@ func TestExampleCommandsInQuestionsMarkdownFileSucceed(t *testing.T) {
 	}
 }
 
-func TestFiltersNamingUnknownObjectsFail(t *testing.T) {
+func TestCommandsFailIfAFilterFlagNamesANonexistentObject(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest))

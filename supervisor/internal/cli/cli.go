@@ -155,14 +155,14 @@ func (a *app) rootCommand() *cobra.Command {
 		"output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
 	f.BoolVar(&a.writeCSVBOM, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
 	root.AddCommand(
-		a.serverCommand(), a.devCommand(), a.doctorCommand(), a.versionCommand(), a.spawnerCommand(),
+		a.serverCommand(), a.devCommand(), a.doctorCommand(), a.versionCommand(), a.workerSpawnerCommand(),
 		a.applyCommand(), a.getCommand(), a.deleteCommand(), a.topCommand(), a.upgradeCommand(), a.manCommand(),
 		a.keyCommand(), a.tenantCommand(), a.usageCommand(), a.limitsCommand(), a.logsCommand(), a.pluginCommand(), a.clusterCommand(),
 		a.loginCommand(), a.logoutCommand(), a.whoamiCommand(), a.consoleCommand(), a.overviewCommand(),
-		a.grantCommand(), a.auditCommand(), a.gpuCommand(), a.weightsCommand(),
-		a.importCommand(), a.providerCommand(), a.reconcileCommand(), a.statementCommand(),
+		a.logAccessGrantCommand(), a.auditCommand(), a.gpuCommand(), a.weightsCommand(),
+		a.importCommand(), a.providerCommand(), a.reconcileInvoicesCommand(), a.statementCommand(),
 		a.receiptCommand(), a.alertsCommand(), a.pricesCommand(),
-		a.instructionsCommand(), a.explainCommand(), a.schemaCommand(), a.contextCommand(),
+		a.systemInstructionsCommand(), a.explainManifestFieldsCommand(), a.schemaCommand(), a.contextCommand(),
 	)
 	root.SetOut(a.streams.Out) // The completion commands capture the writer when they are created.
 	root.InitDefaultCompletionCmd()

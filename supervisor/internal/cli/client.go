@@ -58,7 +58,7 @@ func (a *app) newAnonymousClient() (*client.Client, error) {
 }
 
 func (a *app) newClientWithToken(addrs []string, token string) (*client.Client, error) {
-	if err := checkReason(a.auditReason); err != nil {
+	if err := checkAuditReason(a.auditReason); err != nil {
 		return nil, err
 	}
 	return client.New(client.Config{

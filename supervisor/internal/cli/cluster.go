@@ -14,12 +14,12 @@ import (
 
 func (a *app) clusterCommand() *cobra.Command {
 	return newCommandGroup("cluster", "Manage the cluster",
-		a.clusterInitCommand(), a.clusterTokenCommand(), a.clusterJoinCommand(), a.clusterStatusCommand(),
-		a.clusterDrainCommand(), a.clusterTransferCommand(), a.clusterRemoveCommand(),
+		a.clusterInitCommand(), a.clusterJoinTokenCommand(), a.clusterJoinCommand(), a.clusterStatusCommand(),
+		a.clusterDrainCommand(), a.transferLeadershipCommand(), a.clusterRemoveCommand(),
 		a.snapshotCommand(), a.keySharesCommand(), a.clusterRekeyCommand(), a.clusterRecoverCommand())
 }
 
-func (a *app) clusterTokenCommand() *cobra.Command {
+func (a *app) clusterJoinTokenCommand() *cobra.Command {
 	ttl := time.Hour
 	c := &cobra.Command{
 		Use: "token", Short: "Create a single-use token for joining a node; it is shown only once", Args: noArgs,
@@ -161,7 +161,7 @@ func nodeState(n wire.NodeStatus, noLeader bool) string {
 	return state
 }
 
-func (a *app) clusterTransferCommand() *cobra.Command {
+func (a *app) transferLeadershipCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "transfer [NODE]", Short: "Transfer leadership to another node",
 		Args: func(cmd *cobra.Command, args []string) error {

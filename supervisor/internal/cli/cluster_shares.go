@@ -32,8 +32,8 @@ func (a *app) keySharesCommand() *cobra.Command {
 		a.keySharesSaveCommand(), a.keySharesRestoreCommand())
 }
 
-// savedShares is the output of "bulkhead cluster shares save", which backs up the tenants' decryption secrets.
-type savedShares struct {
+// keyShareBackupSummary is the output of "bulkhead cluster shares save", which backs up the tenants' decryption secrets.
+type keyShareBackupSummary struct {
 	File   string `json:"file"`
 	Size   int    `json:"size"`
 	SHA256 string `json:"sha256"`
@@ -58,7 +58,7 @@ func (a *app) keySharesSaveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			saved, err := saveShares(cmd.Context(), api, recipient, file)
+			saved, err := downloadKeyShareBackup(cmd.Context(), api, recipient, file)
 			if err != nil {
 				return err
 			}
@@ -75,9 +75,9 @@ func (a *app) keySharesSaveCommand() *cobra.Command {
 // maxKeyShareBackupBytes limits the size of a backup file of key shares (the tenants' decryption secrets).
 const maxKeyShareBackupBytes = 256 << 20
 
-// saveShares downloads an encrypted backup of the key shares (the tenants' decryption secrets) to path, which it
+// downloadKeyShareBackup downloads an encrypted backup of the key shares (the tenants' decryption secrets) to path, which it
 // replaces atomically.
-func saveShares(ctx context.Context, api *client.Client, recipient, path string) (out savedShares, err error) {
+func downloadKeyShareBackup(ctx context.Context, api *client.Client, recipient, path string) (out keyShareBackupSummary, err error) {
 	var body bytes.Buffer
 	save := func(r io.Reader) error {
 		body.Reset() // Discard the partial response of a node that failed.
@@ -94,7 +94,7 @@ func saveShares(ctx context.Context, api *client.Client, recipient, path string)
 		return out, fmt.Errorf("save key shares: %w", err)
 	}
 	sum := sha256.Sum256(body.Bytes())
-	return savedShares{path, body.Len(), hex.EncodeToString(sum[:])}, nil
+	return keyShareBackupSummary{path, body.Len(), hex.EncodeToString(sum[:])}, nil
 }
 
 func (a *app) keySharesRestoreCommand() *cobra.Command {
@@ -117,7 +117,7 @@ func (a *app) keySharesRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.restoreShares(cmd.Context(), api, all)
+			return a.restoreKeyShares(cmd.Context(), api, all)
 		},
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "file written by bulkhead cluster shares save")
@@ -143,9 +143,9 @@ func readKeyShareBackup(file, identity string) (*shares.Escrow, error) {
 	return shares.ReadEscrow(f, identities...)
 }
 
-// restoreShares uploads the tenants' key shares from a backup and prints the result for each. It fails if any
+// restoreKeyShares uploads the tenants' key shares from a backup and prints the result for each. It fails if any
 // was rejected.
-func (a *app) restoreShares(ctx context.Context, api *client.Client, all *shares.Escrow) error {
+func (a *app) restoreKeyShares(ctx context.Context, api *client.Client, all *shares.Escrow) error {
 	key, err := api.SealingKey(ctx)
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ func (w clusterWithoutChangeNotifications) State() *state.State { return w.Clust
 
 func (clusterWithoutChangeNotifications) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
-func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
+func TestTenantEncryptionKeySharesCanBeBackedUpAndRestored(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	store, err := shares.Open(filepath.Join(dir, "shares"), nil)

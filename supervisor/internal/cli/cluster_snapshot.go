@@ -21,7 +21,7 @@ import (
 
 func (a *app) snapshotCommand() *cobra.Command {
 	return newCommandGroup("snapshot", "Back up, test and restore the replicated state",
-		a.snapshotSaveCommand(), a.snapshotDrillCommand(), a.snapshotRestoreCommand(), a.snapshotInspectCommand())
+		a.snapshotSaveCommand(), a.snapshotRestoreDryRunCommand(), a.snapshotRestoreCommand(), a.snapshotInspectCommand())
 }
 
 func (a *app) snapshotSaveCommand() *cobra.Command {
@@ -147,7 +147,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) snapshotDrillCommand() *cobra.Command {
+func (a *app) snapshotRestoreDryRunCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "drill FILE", Short: "Test whether a snapshot can be restored on this cluster, without changing anything",
 		Args: exactArgs("FILE"),

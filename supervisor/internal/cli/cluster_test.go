@@ -166,7 +166,7 @@ func TestClusterCommandsCallAdminAPI(t *testing.T) {
 	}
 }
 
-func TestDrainWaitsUntilNodeIsEmpty(t *testing.T) {
+func TestDrainCommandWaitsUntilNodeHasNoTenants(t *testing.T) {
 	t.Parallel()
 	s, _, membership, _ := startClusterMember(t)
 	s.isTerminal = true
@@ -261,7 +261,7 @@ func respondWithProblem(status int, detail string) http.HandlerFunc {
 
 // A node that accepts connections but never responds costs one short probe, and the client then avoids it.
 // If no other node is ready, the call fails soon.
-func TestUnresponsiveNodeIsSkipped(t *testing.T) {
+func TestCLISkipsUnresponsiveNodeAndUsesTheNextAddress(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0") // The kernel accepts connections that are never read.
 	if err != nil {

@@ -107,7 +107,7 @@ func checkCommandLine(args []string) error {
 }
 
 // pflag would take a word in back quotes as the name of the flag's value.
-func TestFlagUsageHasNoBackQuotes(t *testing.T) {
+func TestFlagHelpTextsContainNoBackticks(t *testing.T) {
 	t.Parallel()
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) explainCommand() *cobra.Command {
+func (a *app) explainManifestFieldsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "explain [KIND[.FIELD...]]", Short: "Describe a manifest kind or field, such as Route.targets",
 		Args: func(cmd *cobra.Command, args []string) error {

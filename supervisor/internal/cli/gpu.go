@@ -35,10 +35,10 @@ func (a *app) gpuListCommand() *cobra.Command {
 				if !n.Alive {
 					health = "the node is down"
 				}
-				t.Add(n.Node, "", "host", "", "", health, formatAllocations(n.Taken, ""), formatResources(n.Free))
+				t.Add(n.Node, "", "host", "", "", health, formatGPUAllocations(n.Taken, ""), formatResources(n.Free))
 				for _, c := range n.GPUs {
 					t.Add(n.Node, c.UUID, c.Model, n.Driver, strconv.FormatBool(c.MIG), cmp.Or(c.Fault, health),
-						formatAllocations(n.Taken, c.UUID), formatFreeSlices(c.Free))
+						formatGPUAllocations(n.Taken, c.UUID), formatFreeGPUSlices(c.Free))
 				}
 			}
 			return a.print(t, all)
@@ -61,7 +61,7 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 			}
 			t := output.NewTable("tenant", "claim", "requested", "state", "node", "gpu", "placement", "reason")
 			for _, s := range list.Slices {
-				gpuID, placement := formatPlacement(s.Placement)
+				gpuID, placement := formatGPUSlicePlacement(s.Placement)
 				t.Add(string(s.Tenant), s.Claim, s.Requested, s.State, s.Node, gpuID, placement, s.Reason)
 			}
 			return a.print(t, list)
@@ -96,46 +96,46 @@ func (a *app) gpuPlanCommand() *cobra.Command {
 			if err != nil {
 				return withSourceLocations(err, docs)
 			}
-			return a.print(slicePlanTable(plan), plan)
+			return a.print(gpuPlacementPreviewTable(plan), plan)
 		},
 	}
 	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML manifest, or - for standard input; may be repeated")
 	return c
 }
 
-func slicePlanTable(plan wire.SlicePlan) output.Table {
+func gpuPlacementPreviewTable(plan wire.SlicePlan) output.Table {
 	t := output.NewTable("result", "tenant", "claim", "node", "gpu", "placement", "reason")
 	for _, c := range plan.Claims {
 		result := "fits"
 		if c.Placement == nil {
 			result = "waits"
 		}
-		gpuID, placement := formatPlacement(c.Placement)
+		gpuID, placement := formatGPUSlicePlacement(c.Placement)
 		t.Add(result, c.Tenant, c.Claim, c.Node, gpuID, placement, c.Reason)
 	}
 	for _, m := range plan.Moves {
-		gpuID, placement := formatPlacement(&m.To)
+		gpuID, placement := formatGPUSlicePlacement(&m.To)
 		t.Add("must move", m.Tenant, m.Claim, m.Node, gpuID, placement, "")
 	}
 	return t
 }
 
-// formatAllocations lists the tenants' resource requests (claims) that hold a slice of the given GPU. If gpuID is
+// formatGPUAllocations lists the tenants' resource requests (claims) that hold a slice of the given GPU. If gpuID is
 // "", it lists the claims that use only CPUs.
-func formatAllocations(allocations []gpu.Allocation, gpuID string) string {
+func formatGPUAllocations(allocations []gpu.Allocation, gpuID string) string {
 	var list []string
 	for _, t := range allocations {
 		if t.GPU == gpuID {
-			_, placement := formatPlacement(&t.SlicePlacement)
+			_, placement := formatGPUSlicePlacement(&t.SlicePlacement)
 			list = append(list, t.Tenant+"/"+t.Claim+" "+placement)
 		}
 	}
 	return strings.Join(list, ", ")
 }
 
-// formatPlacement returns the GPU on which a slice is placed, and the slice's size and start position on that GPU,
+// formatGPUSlicePlacement returns the GPU on which a slice is placed, and the slice's size and start position on that GPU,
 // such as "1g.18gb at 3".
-func formatPlacement(p *gpu.SlicePlacement) (gpuID, placement string) {
+func formatGPUSlicePlacement(p *gpu.SlicePlacement) (gpuID, placement string) {
 	switch {
 	case p == nil:
 		return "", ""
@@ -151,7 +151,7 @@ func formatResources(s gpu.Resources) string {
 	return fmt.Sprintf("%.4g cores, %.4g GiB", float64(s.CPUMilli)/1000, float64(s.MemoryBytes)/(1<<30))
 }
 
-func formatFreeSlices(free []wire.FreeSlices) string {
+func formatFreeGPUSlices(free []wire.FreeSlices) string {
 	var list []string
 	for _, f := range free {
 		list = append(list, fmt.Sprintf("%d %s", f.Count, f.Profile))

@@ -24,7 +24,7 @@ func (a *app) gpuModelsCommand() *cobra.Command {
 				return err
 			}
 			if log != "" {
-				return a.printModelOutput(cmd.Context(), api, tenant, log)
+				return a.printModelServerOutput(cmd.Context(), api, tenant, log)
 			}
 			list, err := api.ListModels(cmd.Context(), tenant)
 			if err != nil {
@@ -43,7 +43,7 @@ func (a *app) gpuModelsCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) printModelOutput(ctx context.Context, api *client.Client, tenant, model string) error {
+func (a *app) printModelServerOutput(ctx context.Context, api *client.Client, tenant, model string) error {
 	result, err := api.ModelOutput(ctx, tenant, model)
 	if err != nil {
 		return err

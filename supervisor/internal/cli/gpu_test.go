@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-const claimsManifest = `kind: SliceClaim
+const gpuSliceClaimsManifest = `kind: SliceClaim
 metadata: {name: scoring, tenant: acme}
 spec: {profile: 1g.18gb}
 ---
@@ -28,7 +28,7 @@ spec: {cpu: 1, memory: 2GiB}
 // "scoring", and its second half has an unclaimed instance.
 func startNodeWithGPU(t *testing.T) (*shell, *admintest.Fixture) {
 	s, f := startNode(t)
-	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest+"---\n"+claimsManifest))
+	s.mustRun("apply", "-f", s.tempFile("acme.yaml", acmeManifest+"---\n"+gpuSliceClaimsManifest))
 	propose := func(cmd command.Command) {
 		if _, err := f.Cluster.Propose(t.Context(), cmd); err != nil {
 			t.Fatal(err)

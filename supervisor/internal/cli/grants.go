@@ -11,15 +11,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxGrantLifetime is the longest time for which a user can be granted access to a tenant's request log.
-const maxGrantLifetime = 30 * 24 * time.Hour
+// maxLogAccessGrantLifetime is the longest time for which a user can be granted access to a tenant's request log.
+const maxLogAccessGrantLifetime = 30 * 24 * time.Hour
 
-func (a *app) grantCommand() *cobra.Command {
+func (a *app) logAccessGrantCommand() *cobra.Command {
 	return newCommandGroup("grant", "Manage temporary access to a tenant's request log (tenant owners only)",
-		a.grantCreateCommand(), a.grantListCommand(), a.grantRevokeCommand())
+		a.logAccessGrantCreateCommand(), a.logAccessGrantListCommand(), a.logAccessGrantRevokeCommand())
 }
 
-func (a *app) grantCreateCommand() *cobra.Command {
+func (a *app) logAccessGrantCreateCommand() *cobra.Command {
 	var tenant string
 	var g wire.CreateGrant
 	var expires time.Duration
@@ -30,7 +30,7 @@ func (a *app) grantCreateCommand() *cobra.Command {
 			if err := requireFlags(cmd, "tenant", "to", "reason"); err != nil {
 				return err
 			}
-			if expires < time.Second || expires > maxGrantLifetime {
+			if expires < time.Second || expires > maxLogAccessGrantLifetime {
 				return usageErrorf("--expires-in: expected a duration of up to 720h")
 			}
 			g.Reason = a.auditReason
@@ -44,7 +44,7 @@ func (a *app) grantCreateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.print(grantTable(grant), grant)
+			return a.print(logAccessGrantTable(grant), grant)
 		},
 	}
 	f := c.Flags()
@@ -60,7 +60,7 @@ func (a *app) grantCreateCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) grantListCommand() *cobra.Command {
+func (a *app) logAccessGrantListCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
 		Use: "list --tenant TENANT", Short: "List the tenant's current and past grants", Args: noArgs,
@@ -76,14 +76,14 @@ func (a *app) grantListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.print(grantTable(list.Grants...), list.Grants)
+			return a.print(logAccessGrantTable(list.Grants...), list.Grants)
 		},
 	}
 	c.Flags().StringVar(&tenant, "tenant", "", "tenant (required)")
 	return c
 }
 
-func (a *app) grantRevokeCommand() *cobra.Command {
+func (a *app) logAccessGrantRevokeCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
 		Use: "revoke --tenant TENANT ID", Short: "Revoke a grant before it expires", Args: exactArgs("ID"),
@@ -102,7 +102,7 @@ func (a *app) grantRevokeCommand() *cobra.Command {
 	return c
 }
 
-func grantTable(grants ...wire.Grant) output.Table {
+func logAccessGrantTable(grants ...wire.Grant) output.Table {
 	t := output.NewTable("id", "tenant", "to", "scope", "envs", "by", "reason", "created_at", "expires_at", "live")
 	for _, g := range grants {
 		t.Add(g.ID, string(g.Tenant), g.To, g.Scope, cmp.Or(strings.Join(g.Envs, " "), "all"), g.By, g.Reason,

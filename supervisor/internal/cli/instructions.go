@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) instructionsCommand() *cobra.Command {
+func (a *app) systemInstructionsCommand() *cobra.Command {
 	var prompts, model, url string
 	var keys []string
 	test := &cobra.Command{

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestInstructionsTestCommandPrintsModelResponsesSideBySide(t *testing.T) {
+func TestSystemPromptTestCommandPrintsModelResponsesSideBySide(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

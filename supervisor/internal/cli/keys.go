@@ -21,7 +21,7 @@ func (a *app) keyCommand() *cobra.Command {
 		a.keyCreateCommand(), a.keyRotateCommand(), a.keyRevokeCommand(),
 		a.keyActionCommand("suspend", "Suspend a key on all nodes until it is resumed", (*client.Client).SuspendKey),
 		a.keyActionCommand("resume", "Resume a suspended key", (*client.Client).ResumeKey),
-		a.keyListCommand(), a.keyRotationsCommand(), a.keyUnwrapCommand(), a.keyImportCommand())
+		a.keyListCommand(), a.keyRotationsCommand(), a.redeemKeyLinkCommand(), a.keyImportCommand())
 }
 
 func (a *app) keyCreateCommand() *cobra.Command {

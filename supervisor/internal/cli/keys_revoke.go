@@ -161,7 +161,7 @@ func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []str
 	return tenants, nil
 }
 
-func (a *app) keyUnwrapCommand() *cobra.Command {
+func (a *app) redeemKeyLinkCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "unwrap TOKEN", Short: "Redeem a single-use link and print its key; use - to read the token from standard input",
 		Args: exactArgs("TOKEN"),

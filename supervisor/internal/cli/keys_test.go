@@ -190,7 +190,7 @@ func TestKeyCanBeSuspendedAndResumed(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "there is no key", "key", "suspend", "key_none")
 }
 
-func TestGetOrphansCommandListsUnusedObjectsWithSuggestedFix(t *testing.T) {
+func TestUnusedAndOwnerlessObjectsAreListedWithSuggestedFix(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))

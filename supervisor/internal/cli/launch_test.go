@@ -22,7 +22,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const readyTeamsManifest = `kind: Tenant
+const productionReadyTeamsManifest = `kind: Tenant
 metadata: {name: acme}
 spec: {owner: owner@acme.example, cost_center: CC-1}
 ---
@@ -180,13 +180,13 @@ func (d *fakeGateway) commitReceipt(k *command.Key, request bulkhead.RequestID, 
 	d.fixture.CommitReceipts(d.t, rec)
 }
 
-// startLaunchFixture starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
-func startLaunchFixture(t *testing.T, desired string) (*shell, *fakeGateway) {
+// startReadinessCheckFixture starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
+func startReadinessCheckFixture(t *testing.T, desired string) (*shell, *fakeGateway) {
 	s, f := startNode(t)
-	return prepareLaunchFixture(s, f, desired)
+	return prepareReadinessCheckFixture(s, f, desired)
 }
 
-func prepareLaunchFixture(s *shell, f *admintest.Fixture, desired string) (*shell, *fakeGateway) {
+func prepareReadinessCheckFixture(s *shell, f *admintest.Fixture, desired string) (*shell, *fakeGateway) {
 	t := s.t
 	s.mustRun("apply", "-f", s.tempFile("ready.yaml", desired))
 	s.mustRun("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
@@ -198,9 +198,9 @@ func prepareLaunchFixture(s *shell, f *admintest.Fixture, desired string) (*shel
 	return s, d
 }
 
-type launchFinding struct{ Team, Env, Check, Result, Why string }
+type readinessFinding struct{ Team, Env, Check, Result, Why string }
 
-func (s *shell) runLaunchCheck(args ...string) (status int, found []launchFinding, errs string) {
+func (s *shell) runReadinessCheck(args ...string) (status int, found []readinessFinding, errs string) {
 	s.t.Helper()
 	status, out, errs := s.run(append([]string{"doctor", "--launch", "-o", "json", "--yes"}, args...)...)
 	if err := json.Unmarshal([]byte(out), &found); err != nil {
@@ -209,10 +209,10 @@ func (s *shell) runLaunchCheck(args ...string) (status int, found []launchFindin
 	return status, found, errs
 }
 
-func TestPreLaunchCheckPassesForCorrectlyConfiguredTeams(t *testing.T) {
+func TestProductionReadinessCheckPassesForCorrectlyConfiguredTeams(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunchFixture(t, readyTeamsManifest)
-	status, found, errs := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
+	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
+	status, found, errs := s.runReadinessCheck("--team", "acme/web", "--team", "globex/shop")
 	if status != cli.ExitOK || !strings.Contains(errs, "send two small requests to "+s.env["BULKHEAD_URL"]) {
 		t.Errorf("exit %d: %+v\n%s", status, found, errs)
 	}
@@ -241,16 +241,16 @@ func TestPreLaunchCheckPassesForCorrectlyConfiguredTeams(t *testing.T) {
 	}
 	// Each run of the check creates new service accounts, so a second run is not blocked by the daily limit that the
 	// first one used up.
-	if status, again, _ := s.runLaunchCheck("--team", "acme/web"); status != cli.ExitOK {
+	if status, again, _ := s.runReadinessCheck("--team", "acme/web"); status != cli.ExitOK {
 		t.Errorf("the second run: %+v", again)
 	}
 }
 
-func TestLaunchCheckWorksWithoutLogAccess(t *testing.T) {
+func TestProductionReadinessCheckWorksWithoutPermissionToReadRequestLogs(t *testing.T) {
 	t.Parallel()
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.TokenReadsContent = false })
-	s, d := prepareLaunchFixture(newShell(t, f.URL), f, readyTeamsManifest)
-	status, found, _ := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
+	s, d := prepareReadinessCheckFixture(newShell(t, f.URL), f, productionReadyTeamsManifest)
+	status, found, _ := s.runReadinessCheck("--team", "acme/web", "--team", "globex/shop")
 	records := 0
 	for _, f := range found {
 		if f.Check == "log record" && f.Result == "ok" {
@@ -265,33 +265,33 @@ func TestLaunchCheckWorksWithoutLogAccess(t *testing.T) {
 
 // If the prod environment has the setting "launch: required", it accepts no long-lived API key until the project
 // has passed the launch check, the readiness test run by "bulkhead doctor --launch".
-func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
+func TestLongLivedProdAPIKeysRequirePassedProductionReadinessCheck(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunchFixture(t, strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
+	s, d := startReadinessCheckFixture(t, strings.Replace(productionReadyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
 	create := []string{"key", "create", "--tenant", "globex", "--project", "shop", "--service-account", "bot", "--env"}
 	s.mustFail(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
 	s.mustRun(append(create, "prod", "--expires-in", "10m")...)
 	d.injectedFault = "no limit"
-	if status, _, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure {
+	if status, _, _ := s.runReadinessCheck("--team", "globex/shop"); status != cli.ExitFailure {
 		t.Fatalf("exit %d", status)
 	}
 	s.mustFail(cli.ExitFailure, "requires a launch check", append(create, "prod")...)
 	d.injectedFault = ""
-	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitOK {
+	if status, found, _ := s.runReadinessCheck("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
 	s.mustRun("apply", "-f", s.tempFile("more.yaml",
 		// A passed production readiness check stays valid when the project is changed.
-		strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
+		strings.Replace(productionReadyTeamsManifest, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
 	s.mustRun(append(create, "prod")...)
 }
 
-func TestPreLaunchCheckRequiresANonProdEnvironmentWhileProdIsOptional(t *testing.T) {
+func TestProductionReadinessCheckRequiresANonProdEnvironmentButNoProd(t *testing.T) {
 	t.Parallel()
 	const prod = "    prod: {limits: {daily: {cost: \"10.00\"}}}\n"
 	const sandbox = "    sandbox: {limits: {daily: {cost: \"1.00\"}}}\n"
-	s, d := startLaunchFixture(t, strings.Replace(readyTeamsManifest, prod, "", 1))
-	status, found, _ := s.runLaunchCheck("--team", "globex/shop")
+	s, d := startReadinessCheckFixture(t, strings.Replace(productionReadyTeamsManifest, prod, "", 1))
+	status, found, _ := s.runReadinessCheck("--team", "globex/shop")
 	served := 0
 	for _, f := range found {
 		if f.Check == "request" && f.Env == "sandbox" && f.Result == "ok" {
@@ -302,8 +302,8 @@ func TestPreLaunchCheckRequiresANonProdEnvironmentWhileProdIsOptional(t *testing
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	d.expectCleanedUp(2)
-	s, _ = startLaunchFixture(t, strings.Replace(readyTeamsManifest, sandbox, "", 1))
-	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure ||
+	s, _ = startReadinessCheckFixture(t, strings.Replace(productionReadyTeamsManifest, sandbox, "", 1))
+	if status, found, _ := s.runReadinessCheck("--team", "globex/shop"); status != cli.ExitFailure ||
 		!strings.Contains(found[0].Why, "neither test nor sandbox") {
 		t.Errorf("only prod: exit %d: %+v", status, found)
 	}
@@ -332,13 +332,13 @@ func (d *fakeGateway) expectCleanedUp(n int) {
 
 // Each case has one fault in the configuration or the gateway. The production readiness check must report it and
 // still delete its temporary objects.
-func TestLaunchCheckDetectsEachFault(t *testing.T) {
+func TestProductionReadinessCheckReportsEachInjectedMisconfigurationOrGatewayBug(t *testing.T) {
 	t.Parallel()
 	replaced := func(old, new string) string {
-		if !strings.Contains(readyTeamsManifest, old) {
+		if !strings.Contains(productionReadyTeamsManifest, old) {
 			t.Fatalf("nothing to replace: %s", old)
 		}
-		return strings.Replace(readyTeamsManifest, old, new, 1)
+		return strings.Replace(productionReadyTeamsManifest, old, new, 1)
 	}
 	for name, tt := range map[string]struct {
 		desired, fault string
@@ -354,9 +354,9 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 		"one request id": {fault: "one request id", check: "unique request IDs", why: "was used for requests in"},
 		"shared limits": {desired: replaced(`limits: {daily: {cost: "1.00"}}, required`, `required`),
 			check: "limits present", why: "no limits of its own"},
-		"one owner": {desired: strings.ReplaceAll(readyTeamsManifest, "dev@acme.example", "owner@acme.example"),
+		"one owner": {desired: strings.ReplaceAll(productionReadyTeamsManifest, "dev@acme.example", "owner@acme.example"),
 			check: "owners separated", why: "is the only owner"},
-		"shared owner": {desired: strings.ReplaceAll(readyTeamsManifest, "dev@globex.example", "dev@acme.example"),
+		"shared owner": {desired: strings.ReplaceAll(productionReadyTeamsManifest, "dev@globex.example", "dev@acme.example"),
 			check: "owners separated", why: "owns keys or service accounts of several teams"},
 		"shared account": {create: []string{"--env", "prod", "--service-account", "bot-test"},
 			check: "keys separated", why: "bot-test has keys in"},
@@ -366,9 +366,9 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			desired := tt.desired
 			if desired == "" {
-				desired = readyTeamsManifest
+				desired = productionReadyTeamsManifest
 			}
-			s, d := startLaunchFixture(t, desired)
+			s, d := startReadinessCheckFixture(t, desired)
 			living := 2
 			if tt.create != nil {
 				s.mustRun(append([]string{"key", "create", "--tenant", "acme", "--project", "web"}, tt.create...)...)
@@ -379,7 +379,7 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 			if name == "shared owner" {
 				teams = append(teams, "--team", "globex/shop")
 			}
-			status, found, _ := s.runLaunchCheck(teams...)
+			status, found, _ := s.runReadinessCheck(teams...)
 			named := false
 			for _, f := range found {
 				if f.Result == "FAIL" && f.Check == tt.check && strings.Contains(f.Why, tt.why) {
@@ -394,11 +394,11 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 	}
 }
 
-func TestPreLaunchCheckSkipsBillingVerificationIfTestRequestFails(t *testing.T) {
+func TestProductionReadinessCheckSkipsBillingVerificationIfTestRequestFails(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunchFixture(t, readyTeamsManifest)
+	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
 	d.injectedFault = "provider down"
-	_, found, _ := s.runLaunchCheck("--team", "acme/web")
+	_, found, _ := s.runReadinessCheck("--team", "acme/web")
 	for _, f := range found {
 		if (f.Check == "cost recorded" && f.Why != "no request was served") || (f.Check == "request" && f.Result != "FAIL") {
 			t.Errorf("%+v", f)
@@ -406,9 +406,9 @@ func TestPreLaunchCheckSkipsBillingVerificationIfTestRequestFails(t *testing.T) 
 	}
 }
 
-func TestLaunchCheckRequiresConfirmation(t *testing.T) {
+func TestProductionReadinessCheckSendsNoRequestsUntilUserConfirms(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunchFixture(t, readyTeamsManifest)
+	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
 	s.isTerminal = true
 	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
 		s.stdin = answer
@@ -442,18 +442,18 @@ func TestLaunchCheckRequiresConfirmation(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "set BULKHEAD_URL or use --url", "doctor", "--launch", "--team", "acme/web", "--yes")
 }
 
-func TestPreLaunchCheckReportsMissingTeamAndMissingGateway(t *testing.T) {
+func TestProductionReadinessCheckReportsMissingTeamAndMissingGateway(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunchFixture(t, readyTeamsManifest)
-	status, found, _ := s.runLaunchCheck("--team", "acme/nothing", "--team", "ghost/web")
+	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
+	status, found, _ := s.runReadinessCheck("--team", "acme/nothing", "--team", "ghost/web")
 	if status != cli.ExitFailure || len(found) < 2 || len(found) > 3 || !strings.Contains(found[0].Why, "no project nothing") ||
 		!strings.Contains(found[1].Why, "no tenant ghost") {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	dead := httptest.NewServer(nil)
 	dead.Close()
-	status, found, _ = s.runLaunchCheck("--team", "acme/web", "--url", dead.URL)
-	if status != cli.ExitFailure || !slices.ContainsFunc(found, func(f launchFinding) bool {
+	status, found, _ = s.runReadinessCheck("--team", "acme/web", "--url", dead.URL)
+	if status != cli.ExitFailure || !slices.ContainsFunc(found, func(f readinessFinding) bool {
 		return f.Check == "request" && f.Result == "FAIL" && strings.Contains(f.Why, "connection refused")
 	}) {
 		t.Errorf("exit %d: %+v", status, found)
@@ -461,11 +461,11 @@ func TestPreLaunchCheckReportsMissingTeamAndMissingGateway(t *testing.T) {
 	d.expectCleanedUp(2)
 }
 
-func TestInterruptedLaunchCheckCleansUp(t *testing.T) {
+func TestInterruptedProductionReadinessCheckRemovesItsTemporaryAccountsAndKeys(t *testing.T) {
 	t.Parallel()
 	for at := 1; at <= 8; at += 2 {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			s, d := startLaunchFixture(t, readyTeamsManifest)
+			s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			n := 0

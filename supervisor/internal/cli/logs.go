@@ -197,7 +197,7 @@ func (a *app) logPrinter(l *recordPrinter, singleRequest bool) func(io.Reader) e
 	}
 	marked := false
 	l.Columns = requestLogSummaryColumns()
-	l.shortColumns = []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
+	l.defaultTableColumns = []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
 	if full {
 		l.Columns, _ = logFields(new(wire.LogLine))
 	}

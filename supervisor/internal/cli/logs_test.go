@@ -40,7 +40,7 @@ func shellWithStubLog(t *testing.T, n int, line func(i int) any) *shell {
 	return newShell(t, server.URL)
 }
 
-func TestLogsAreCompleteOrReportTruncation(t *testing.T) {
+func TestLogsCommandPrintsAllRecordsOrSaysThatSomeWereOmitted(t *testing.T) {
 	t.Parallel()
 	const n = 1200
 	s := shellWithStubLog(t, n, func(i int) any { return map[string]any{"seq": i + 1, "at": 1_700_000_000_000 + i} })
@@ -92,7 +92,7 @@ func fullLogLine(t *testing.T) *wire.LogLine {
 	return line
 }
 
-func TestEveryLogFieldAppearsInEveryFormat(t *testing.T) {
+func TestEveryRequestLogFieldAppearsInEveryOutputFormat(t *testing.T) {
 	t.Parallel()
 	line := fullLogLine(t)
 	s := shellWithStubLog(t, 1, func(int) any { return line })
@@ -137,7 +137,7 @@ func TestEveryLogFieldAppearsInEveryFormat(t *testing.T) {
 	}
 }
 
-func TestLogTableMarksEstimatedAndUnknownUsage(t *testing.T) {
+func TestRequestLogTableMarksEstimatedAndUnknownTokenCountsAndCosts(t *testing.T) {
 	t.Parallel()
 	for want, line := range map[string]wire.LogLine{
 		"12 5 0.25":    {},

@@ -55,8 +55,8 @@ func logGroupByFields() []string {
 		"service_account", "project", "env", "model", "provider", "instructions", "hour"}
 }
 
-// logTotal holds the totals of the requests that have the same dimension values and currency.
-type logTotal struct {
+// requestGroupTotals holds the totals of the requests that have the same dimension values and currency.
+type requestGroupTotals struct {
 	dimensionValues                                     []string
 	requests, servedRequests, inputTokens, outputTokens int64
 	cost                                                bulkhead.Total
@@ -72,15 +72,15 @@ func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.Log
 			return usageErrorf("--by: unknown field %q; use any of %s", name, strings.Join(logGroupByFields(), ","))
 		}
 	}
-	sums := map[string]*logTotal{}
+	sums := map[string]*requestGroupTotals{}
 	err := api.Logs(ctx, q, func(r io.Reader) error {
-		return decodeEach(r, "log", func(line *wire.LogLine) { addToTotals(sums, line, by) })
+		return decodeEach(r, "log", func(line *wire.LogLine) { addLogLineToTotals(sums, line, by) })
 	})
 	if err != nil {
 		return err
 	}
 
-	list := make([]*logTotal, 0, len(sums))
+	list := make([]*requestGroupTotals, 0, len(sums))
 	for _, key := range slices.Backward(slices.Sorted(maps.Keys(sums))) {
 		s := sums[key]
 		// Requests without a cost have no currency. Merge them into a row with the same dimension values.
@@ -95,11 +95,11 @@ func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.Log
 		}
 		list = append(list, s)
 	}
-	slices.SortFunc(list, func(x, y *logTotal) int {
+	slices.SortFunc(list, func(x, y *requestGroupTotals) int {
 		return cmp.Or(y.cost.Cmp(x.cost), cmp.Compare(y.requests, x.requests), slices.Compare(x.dimensionValues, y.dimensionValues))
 	})
 	t := output.Table{Columns: append(slices.Clone(by), "requests", "served", "input_tokens", "output_tokens", "cost", "currency")}
-	if slices.ContainsFunc(list, func(s *logTotal) bool { return s.scoredRequests > 0 }) {
+	if slices.ContainsFunc(list, func(s *requestGroupTotals) bool { return s.scoredRequests > 0 }) {
 		t.Columns = append(t.Columns, "scored", "mean_score")
 	}
 	for _, s := range list {
@@ -114,7 +114,7 @@ func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.Log
 	return a.print(t, t.Records())
 }
 
-func addToTotals(sums map[string]*logTotal, line *wire.LogLine, by []string) {
+func addLogLineToTotals(sums map[string]*requestGroupTotals, line *wire.LogLine, by []string) {
 	names, cells := logFields(line)
 	values := make([]string, len(by))
 	for i, name := range by {
@@ -127,7 +127,7 @@ func addToTotals(sums map[string]*logTotal, line *wire.LogLine, by []string) {
 	key := strings.Join(append(slices.Clone(values), line.Currency), "\x00")
 	s := sums[key]
 	if s == nil {
-		s = &logTotal{dimensionValues: values, currency: line.Currency}
+		s = &requestGroupTotals{dimensionValues: values, currency: line.Currency}
 		sums[key] = s
 	}
 	s.requests++

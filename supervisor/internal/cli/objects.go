@@ -34,10 +34,10 @@ func (a *app) getCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 && strings.EqualFold(args[0], orphansKind) {
-				return a.printOrphans(cmd, scope.tenant, owner, unusedDays)
+			if len(args) == 1 && strings.EqualFold(args[0], unusedResourcesGetArg) {
+				return a.printUnusedResources(cmd, scope.tenant, owner, unusedDays)
 			}
-			if len(args) == 1 && strings.EqualFold(args[0], teamsKind) {
+			if len(args) == 1 && strings.EqualFold(args[0], teamsTableGetArg) {
 				return a.printTeams(cmd, scope.tenant)
 			}
 			kind, err := parseKind(args[0])
@@ -72,9 +72,9 @@ func (a *app) getCommand() *cobra.Command {
 	return c
 }
 
-// teamsKind is the argument with which "bulkhead get" prints the table of teams instead of objects of one kind.
+// teamsTableGetArg is the argument with which "bulkhead get" prints the table of teams instead of objects of one kind.
 // With -o csv, the output is valid input for "bulkhead apply".
-const teamsKind = "teams"
+const teamsTableGetArg = "teams"
 
 func (a *app) printTeams(cmd *cobra.Command, tenant string) error {
 	api, err := a.newClient()

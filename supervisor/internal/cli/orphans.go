@@ -8,12 +8,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// orphansKind is the argument with which "bulkhead get" lists unused and ownerless objects instead of objects of
+// unusedResourcesGetArg is the argument with which "bulkhead get" lists unused and ownerless objects instead of objects of
 // one kind.
-const orphansKind = "orphans"
+const unusedResourcesGetArg = "orphans"
 
-// printOrphans lists unused and ownerless objects or, if owner is set, the objects of that user.
-func (a *app) printOrphans(cmd *cobra.Command, tenant, owner string, unusedDays int) error {
+// printUnusedResources lists unused and ownerless objects or, if owner is set, the objects of that user.
+func (a *app) printUnusedResources(cmd *cobra.Command, tenant, owner string, unusedDays int) error {
 	if unusedDays < 0 || unusedDays > 3650 {
 		return usageErrorf("--unused-days %d: expected 0 to 3650", unusedDays)
 	}

@@ -69,7 +69,7 @@ func TestCommandFailsIfPreviewedChangesBecomeStaleDuringConfirmation(t *testing.
 			var afterChange string
 			stdin := &promptInput{text: strings.NewReader(tt.confirmation + "\n"), beforeFirstRead: func() {
 				tt.change(s)
-				afterChange = inventoryDigest(f)
+				afterChange = hashOfObjectsAndKeys(f)
 			}}
 			var stderr strings.Builder
 			streams := cli.Streams{In: stdin, Out: io.Discard, Err: &stderr, Progress: true}
@@ -79,7 +79,7 @@ func TestCommandFailsIfPreviewedChangesBecomeStaleDuringConfirmation(t *testing.
 			if status != cli.ExitFailure || !strings.Contains(stderr.String(), "no longer the one that was confirmed") {
 				t.Errorf("exit %d, want a failure because the plan has changed:\n%s", status, &stderr)
 			}
-			if inventoryDigest(f) != afterChange {
+			if hashOfObjectsAndKeys(f) != afterChange {
 				t.Error("the command changed objects or keys")
 			}
 			for _, call := range membership.Calls() {
@@ -91,7 +91,7 @@ func TestCommandFailsIfPreviewedChangesBecomeStaleDuringConfirmation(t *testing.
 	}
 }
 
-func inventoryDigest(f *admintest.Fixture) string {
+func hashOfObjectsAndKeys(f *admintest.Fixture) string {
 	return f.Cluster.State().View().InventoryDigest("")
 }
 
@@ -111,7 +111,7 @@ func (in *promptInput) Read(p []byte) (int, error) {
 
 // Keys are revoked tenant by tenant, so the previewed list of keys in a later tenant can turn out to be stale after
 // keys were already revoked. The output must not only claim that nothing was changed.
-func TestRevocationNamesTheTenantsThatItFinishedBeforeFailing(t *testing.T) {
+func TestFailedBulkKeyRevocationListsTenantsWhoseKeysWereAlreadyRevoked(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	addKey := func(tenant string) {

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
+func TestApplyPreviewsChangesAndAsksBeforeDeletingObjects(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
@@ -43,7 +43,7 @@ func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 	}
 }
 
-func TestApplyRejectsStaleRevision(t *testing.T) {
+func TestApplyRejectsManifestWithOutdatedObjectRevision(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
@@ -97,7 +97,7 @@ func (w writerFunc) Write(b []byte) (int, error) { w(b); return len(b), nil }
 
 // A mistyped filter value must be an error, because an empty list would wrongly suggest that no such requests or
 // audit events exist.
-func TestInvalidFilterValuesAreRejected(t *testing.T) {
+func TestLogsAndAuditCommandsRejectUnknownEnvironmentAndActionFilters(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))

@@ -71,14 +71,14 @@ func (a *app) devCommand() *cobra.Command {
 
 func (a *app) doctorCommand() *cobra.Command {
 	var path string
-	var launch launchOptions
+	var launch readinessCheckOptions
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check which sandbox layers work on this machine or, with --launch, whether teams are ready for production",
 		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if launch.enabled {
-				return a.runLaunchCheck(cmd, launch)
+				return a.runReadinessCheck(cmd, launch)
 			}
 			out, err := a.outputFormat(output.FormatTable, output.FormatJSON)
 			if err != nil {
@@ -114,7 +114,7 @@ func (a *app) versionCommand() *cobra.Command {
 	}
 }
 
-func (a *app) spawnerCommand() *cobra.Command {
+func (a *app) workerSpawnerCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "spawner", Hidden: true, DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {

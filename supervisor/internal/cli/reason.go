@@ -6,13 +6,13 @@ import (
 	"unicode/utf8"
 )
 
-// maxReasonBytes limits the length of --reason.
-const maxReasonBytes = 512
+// maxAuditReasonBytes limits the length of --reason.
+const maxAuditReasonBytes = 512
 
-// checkReason rejects a reason that the audit log would not accept.
-func checkReason(s string) error {
-	if len(s) > maxReasonBytes || !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
-		return usageErrorf("--reason: expected one line of at most %d bytes", maxReasonBytes)
+// checkAuditReason rejects a reason that the audit log would not accept.
+func checkAuditReason(s string) error {
+	if len(s) > maxAuditReasonBytes || !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
+		return usageErrorf("--reason: expected one line of at most %d bytes", maxAuditReasonBytes)
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func TestUsageReceiptCanBeVerifiedOfflineAndForgeryIsDetected(t *testing.T) {
 			s.mustFail(cli.ExitFailure, "the receipt is in another statement", "receipt",
 				"verify", file, "--key", key, "--statement", statement)
 		}
-		verifyWithSumDB(t, shown, key)
+		verifyReceiptMerkleProofIndependently(t, shown, key)
 	}
 	checkAll := func() {
 		for i := range ids {
@@ -125,7 +125,7 @@ func TestUsageReceiptCanBeVerifiedOfflineAndForgeryIsDetected(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
 }
 
-func TestLaterUsageReceiptsStayProvableAfterOlderOnesAreLost(t *testing.T) {
+func TestMerkleProofsOfNewerUsageRecordsStillVerifyAfterOlderRecordsAreLost(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
@@ -164,16 +164,16 @@ func TestLaterUsageReceiptsStayProvableAfterOlderOnesAreLost(t *testing.T) {
 	}
 }
 
-// verifyWithSumDB verifies that a usage receipt is in the signed Merkle log, as a third party would: it follows
+// verifyReceiptMerkleProofIndependently verifies that a usage receipt is in the signed Merkle log, as a third party would: it follows
 // c2sp.org/tlog-proof and uses golang.org/x/mod/sumdb in place of Bulkhead's verifier. receiptJSON is the output of
 // "bulkhead receipt show".
-func verifyWithSumDB(t *testing.T, shown, key string) {
+func verifyReceiptMerkleProofIndependently(t *testing.T, receiptJSON, verifierKey string) {
 	t.Helper()
 	var p struct {
 		Receipt receipt.Receipt
 		Proof   string
 	}
-	if err := json.Unmarshal([]byte(shown), &p); err != nil {
+	if err := json.Unmarshal([]byte(receiptJSON), &p); err != nil {
 		t.Fatal(err)
 	}
 	heading, signed, _ := strings.Cut(p.Proof, "\n\n")
@@ -190,9 +190,9 @@ func verifyWithSumDB(t *testing.T, shown, key string) {
 		}
 		path = append(path, h)
 	}
-	raw, err := os.ReadFile(key)
+	raw, err := os.ReadFile(verifierKey)
 	if err != nil {
-		raw = []byte(key)
+		raw = []byte(verifierKey)
 	}
 	verifier, err := note.NewVerifier(strings.TrimSpace(string(raw)))
 	if err != nil {

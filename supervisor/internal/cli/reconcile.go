@@ -22,7 +22,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) reconcileCommand() *cobra.Command {
+func (a *app) reconcileInvoicesCommand() *cobra.Command {
 	var tenant, metrics string
 	var since time.Duration
 	var resolve bool
@@ -54,7 +54,7 @@ func (a *app) reconcileCommand() *cobra.Command {
 				}
 				r := invoice.Compare(files, rows, time.Now())
 				if !resolve || len(r.Resolved) == 0 {
-					return errors.Join(writeMetrics(metrics, args[0], r), a.printReconciliation(r))
+					return errors.Join(writeReconciliationMetrics(metrics, args[0], r), a.printReconciliation(r))
 				}
 				resolve = false // Compare once more to show the remaining differences.
 				for _, c := range r.Resolved {
@@ -161,9 +161,9 @@ func checkProvidersExist(ctx context.Context, api *client.Client, providers []st
 	return nil
 }
 
-// writeMetrics atomically replaces the named file with the mismatches and the time of the comparison, in
+// writeReconciliationMetrics atomically replaces the named file with the mismatches and the time of the comparison, in
 // the Prometheus text format. It does nothing if name is empty.
-func writeMetrics(name, provider string, r *invoice.Result) error {
+func writeReconciliationMetrics(name, provider string, r *invoice.Result) error {
 	if name == "" {
 		return nil
 	}

@@ -21,11 +21,11 @@ const (
 // the records arrive; tables and YAML are written at the end.
 type recordPrinter struct {
 	*app
-	output.Table                                     // the columns, and the buffered rows
-	logName      string                              // name of the log in error messages
-	maxRecords   int                                 // maximum number of records to print; 0 means all
-	shortColumns []string                            // columns of the table without -o wide; nil means all
-	toCells      func(line []byte) ([]string, error) // converts a record to a row
+	output.Table                                            // the columns, and the buffered rows
+	logName             string                              // name of the log in error messages
+	maxRecords          int                                 // maximum number of records to print; 0 means all
+	defaultTableColumns []string                            // columns of the table without -o wide; nil means all
+	toCells             func(line []byte) ([]string, error) // converts a record to a row
 }
 
 // addLimitFlag defines the --limit flag on c.
@@ -94,8 +94,8 @@ func (p *recordPrinter) print(r io.Reader) error {
 	case output.FormatCSV:
 		return csvWriter.Flush()
 	}
-	if p.shortColumns != nil && out == output.FormatTable && !p.showAllColumns {
-		p.Table = p.Select(p.shortColumns...)
+	if p.defaultTableColumns != nil && out == output.FormatTable && !p.showAllColumns {
+		p.Table = p.Select(p.defaultTableColumns...)
 		p.Table = p.Wrap()
 	}
 	return p.app.print(p.Table, raw)

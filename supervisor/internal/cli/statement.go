@@ -17,7 +17,7 @@ import (
 
 func (a *app) statementCommand() *cobra.Command {
 	return newCommandGroup("statement", "Show and verify signed monthly statements", a.statementListCommand(),
-		a.statementShowCommand(), a.statementVerifyCommand(), a.statementCorrectCommand())
+		a.statementShowCommand(), a.statementVerifyCommand(), a.billingCorrectionCommand())
 }
 
 func (a *app) statementListCommand() *cobra.Command {
@@ -107,7 +107,7 @@ func (a *app) statementVerifyCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) statementCorrectCommand() *cobra.Command {
+func (a *app) billingCorrectionCommand() *cobra.Command {
 	var c command.CorrectUsage
 	var tenant, cost, evidence string
 	cmd := &cobra.Command{

@@ -17,8 +17,8 @@ func (a *app) tenantCommand() *cobra.Command {
 		a.tenantListCommand(), a.tenantWorkerCommand(),
 		a.tenantActionCommand("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
 		a.tenantActionCommand("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
-		a.tenantResetLogCommand(), a.tenantDeleteCommand(), a.tenantHoldCommand(),
-		a.tenantExportCommand(), a.tenantCertificateCommand(), a.tenantErasuresCommand())
+		a.tenantResetLogCommand(), a.tenantDeleteCommand(), a.tenantLegalHoldCommand(),
+		a.tenantExportCommand(), a.erasureCertificateCommand(), a.tenantErasuresCommand())
 }
 
 // tenantOperation is a method of client.Client that changes the state of the named tenant.
@@ -76,7 +76,7 @@ func (a *app) tenantResetLogCommand() *cobra.Command {
 		Use: "renew NAME --reason WHY [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log",
 		Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.requireReason(cmd); err != nil {
+			if err := a.requireAuditReason(cmd); err != nil {
 				return err
 			}
 			fmt.Fprintf(a.streams.Err,
@@ -97,13 +97,13 @@ func (a *app) tenantResetLogCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) tenantHoldCommand() *cobra.Command {
+func (a *app) tenantLegalHoldCommand() *cobra.Command {
 	var release bool
 	c := &cobra.Command{
 		Use:   "hold NAME --reason WHY [--release]",
 		Short: "Place a legal hold on a tenant, which prevents the destruction of its data", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.requireReason(cmd); err != nil {
+			if err := a.requireAuditReason(cmd); err != nil {
 				return err
 			}
 			api, err := a.newClient()
@@ -123,8 +123,8 @@ func (a *app) tenantHoldCommand() *cobra.Command {
 	return c
 }
 
-// requireReason returns a usage error if --reason is empty.
-func (a *app) requireReason(cmd *cobra.Command) error {
+// requireAuditReason returns a usage error if --reason is empty.
+func (a *app) requireAuditReason(cmd *cobra.Command) error {
 	if a.auditReason == "" {
 		return usageErrorf("%s: --reason is required for the audit log", cmd.CommandPath())
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxCertificateBytes limits the size of the signed certificate which attests that a tenant's data was destroyed.
-const maxCertificateBytes = 64 << 10
+// maxErasureCertificateBytes limits the size of the signed certificate which attests that a tenant's data was destroyed.
+const maxErasureCertificateBytes = 64 << 10
 
-func (a *app) tenantCertificateCommand() *cobra.Command {
+func (a *app) erasureCertificateCommand() *cobra.Command {
 	var file, verify, key string
 	c := &cobra.Command{
 		Use:   "certificate NAME [-f FILE] | certificate --verify FILE --key KEY",
@@ -31,9 +31,9 @@ func (a *app) tenantCertificateCommand() *cobra.Command {
 				if err := requireFlags(cmd, "key"); err != nil {
 					return err
 				}
-				return a.verifyCertificate(verify, key)
+				return a.verifyErasureCertificate(verify, key)
 			}
-			return a.showCertificate(cmd, args[0], file)
+			return a.showErasureCertificate(cmd, args[0], file)
 		},
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "write the certificate to this file")
@@ -42,7 +42,7 @@ func (a *app) tenantCertificateCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) showCertificate(cmd *cobra.Command, name, file string) error {
+func (a *app) showErasureCertificate(cmd *cobra.Command, name, file string) error {
 	out, err := a.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML)
 	if err != nil {
 		return err
@@ -72,13 +72,13 @@ func (a *app) showCertificate(cmd *cobra.Command, name, file string) error {
 	return output.Write(a.streams.Out, []byte(c.Certificate))
 }
 
-func (a *app) verifyCertificate(file, key string) error {
+func (a *app) verifyErasureCertificate(file, key string) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return fmt.Errorf("open certificate: %w", err)
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, maxCertificateBytes))
+	raw, err := io.ReadAll(io.LimitReader(f, maxErasureCertificateBytes))
 	if err != nil {
 		return fmt.Errorf("read certificate: %w", err)
 	}

@@ -19,13 +19,13 @@ import (
 // tenantDeletion holds the flags and state of one run of tenant delete.
 type tenantDeletion struct {
 	*app
-	api  *client.Client
-	name string
+	api        *client.Client
+	tenantName string
 
 	skipConfirmation, waitIfBlocked, cancel bool
 	acceptUsageDataLoss                     bool
-	exportRecipient, exportFile             string
-	notBefore                               string
+	exportAgePublicKey, exportFile          string
+	earliestErasureDate                     string
 	timeout                                 time.Duration
 }
 
@@ -39,7 +39,7 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 			"is complete, or when it is waiting for a retention date, a legal hold or another user's export (unless --wait is set).",
 		Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			d.name = args[0]
+			d.tenantName = args[0]
 			return d.run(cmd)
 		},
 	}
@@ -49,10 +49,10 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 	f.BoolVar(&d.cancel, "cancel", false, "cancel an erasure that has not destroyed any data yet; keys stay revoked")
 	f.BoolVar(&d.acceptUsageDataLoss, "accept-loss", false,
 		"continue without the last receipts if the tenant's worker cannot start; also applies to a running erasure")
-	f.StringVar(&d.exportRecipient, "recipient", "",
+	f.StringVar(&d.exportAgePublicKey, "recipient", "",
 		"age public key; nothing is destroyed until an export encrypted to it has been downloaded")
 	f.StringVar(&d.exportFile, "export", "", "download the encrypted export (see --recipient) to this file")
-	f.StringVar(&d.notBefore, "not-before", "", "keep the data until this day (YYYY-MM-DD, UTC) or time (RFC 3339)")
+	f.StringVar(&d.earliestErasureDate, "not-before", "", "keep the data until this day (YYYY-MM-DD, UTC) or time (RFC 3339)")
 	durationVar(f, &d.timeout, "timeout", 30*time.Minute, "maximum time to wait; the erasure continues afterwards")
 	return c
 }
@@ -61,7 +61,7 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 	if _, err := d.outputFormat(output.FormatTable, output.FormatJSON, output.FormatYAML); err != nil {
 		return err
 	}
-	if d.exportFile != "" && d.exportRecipient == "" {
+	if d.exportFile != "" && d.exportAgePublicKey == "" {
 		return usageErrorf("%s: --export requires --recipient, the key that the export is encrypted to", cmd.CommandPath())
 	}
 	body, err := d.buildRequest()
@@ -72,25 +72,25 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 		return err
 	}
 	if d.cancel {
-		if err := d.requireReason(cmd); err != nil {
+		if err := d.requireAuditReason(cmd); err != nil {
 			return err
 		}
-		return d.api.CancelErasure(cmd.Context(), d.name)
+		return d.api.CancelErasure(cmd.Context(), d.tenantName)
 	}
-	status, err := fetchErasureStatus(cmd.Context(), d.api, d.name)
+	status, err := fetchErasureStatus(cmd.Context(), d.api, d.tenantName)
 	if err != nil {
 		return err
 	}
 	if !d.mustRequestErasure(&status) {
 		return d.pollErasure(cmd.Context(), status)
 	}
-	if err := d.requireReason(cmd); err != nil {
+	if err := d.requireAuditReason(cmd); err != nil {
 		return err
 	}
 	if err := d.confirmErasure(cmd.Context(), &status, &body); err != nil {
 		return err
 	}
-	e, err := d.api.EraseTenant(cmd.Context(), d.name, body)
+	e, err := d.api.EraseTenant(cmd.Context(), d.tenantName, body)
 	if err != nil {
 		return err
 	}
@@ -113,12 +113,12 @@ func (d *tenantDeletion) mustRequestErasure(status *wire.ErasureStatus) bool {
 }
 
 func (d *tenantDeletion) buildRequest() (wire.BeginErasure, error) {
-	b := wire.BeginErasure{Recipient: d.exportRecipient, AcceptLoss: d.acceptUsageDataLoss}
-	if d.notBefore == "" {
+	b := wire.BeginErasure{Recipient: d.exportAgePublicKey, AcceptLoss: d.acceptUsageDataLoss}
+	if d.earliestErasureDate == "" {
 		return b, nil
 	}
 	for _, form := range []string{time.DateOnly, time.RFC3339} {
-		if t, err := time.Parse(form, d.notBefore); err == nil {
+		if t, err := time.Parse(form, d.earliestErasureDate); err == nil {
 			b.NotBefore = t
 			return b, nil
 		}
@@ -135,7 +135,7 @@ func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.Erasur
 	b.PlanDigest = status.PlanDigest // The erasure fails if the tenant changes after this prompt.
 	x := status.Extent
 	w := d.streams.Err
-	fmt.Fprintf(w, "Tenant %s will be erased. This cannot be undone.\n\n", output.Printable(d.name))
+	fmt.Fprintf(w, "Tenant %s will be erased. This cannot be undone.\n\n", output.Printable(d.tenantName))
 	fmt.Fprintf(w, "  revoked now     %d API keys; all requests are rejected\n", x.Keys)
 	if b.Recipient != "" {
 		fmt.Fprintf(w, "  waits for       an export encrypted to %s\n", output.Printable(b.Recipient))
@@ -151,7 +151,7 @@ func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.Erasur
 	fmt.Fprintf(w, "  kept            %d usage rows, %d audit events, the certificate\n", x.Rows, x.Events)
 	fmt.Fprintf(w, "  not affected    exports, escrowed key shares and disk images\n\n")
 	typed, err := d.app.prompt(ctx, "Type the tenant's name to continue: ")
-	if err == nil && typed != d.name {
+	if err == nil && typed != d.tenantName {
 		err = errors.New("nothing was done: the name does not match")
 	}
 	return err
@@ -167,7 +167,7 @@ func (d *tenantDeletion) pollErasure(ctx context.Context, status wire.ErasureSta
 	for {
 		e := status.Erasure
 		if e == nil {
-			return fmt.Errorf("the erasure of %s was canceled", d.name)
+			return fmt.Errorf("the erasure of %s was canceled", d.tenantName)
 		}
 		d.showStep(e)
 		if lastErr == nil {
@@ -184,13 +184,13 @@ func (d *tenantDeletion) pollErasure(ctx context.Context, status wire.ErasureSta
 		}
 		select {
 		case <-ctx.Done():
-			err := fmt.Errorf("wait for the erasure of %s: it is at step %s: %s: %w", d.name,
+			err := fmt.Errorf("wait for the erasure of %s: it is at step %s: %s: %w", d.tenantName,
 				e.Step, cmp.Or(output.Printable(e.Waiting), "in progress"), ctx.Err())
 			return errors.Join(err, lastErr)
 		case <-tick.C:
 		}
 		var now wire.ErasureStatus
-		now, lastErr = fetchErasureStatus(ctx, d.api, d.name)
+		now, lastErr = fetchErasureStatus(ctx, d.api, d.tenantName)
 		if lastErr == nil {
 			status = now
 		} else if hasStatus(lastErr, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound) {
@@ -202,7 +202,7 @@ func (d *tenantDeletion) pollErasure(ctx context.Context, status wire.ErasureSta
 // shouldDownloadExport reports whether the erasure is waiting for the export that this command was told to
 // download.
 func (d *tenantDeletion) shouldDownloadExport(e *wire.Erasure) bool {
-	return d.exportFile != "" && e.Step == command.StepExport && e.ExportSHA256 == "" && e.Recipient == d.exportRecipient
+	return d.exportFile != "" && e.Step == command.StepExport && e.ExportSHA256 == "" && e.Recipient == d.exportAgePublicKey
 }
 
 // isErasureBlocked reports whether the erasure is waiting for a retention date, a legal hold or an export.

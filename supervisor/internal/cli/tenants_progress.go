@@ -34,11 +34,11 @@ func (d *tenantDeletion) showStep(e *wire.Erasure) {
 // downloadAndConfirmExport downloads the export of the tenant's data and reports the completed download to the
 // server, so that the erasure can continue.
 func (d *tenantDeletion) downloadAndConfirmExport(ctx context.Context, e *wire.Erasure) error {
-	sum, err := d.downloadExport(ctx, d.api, d.name, e.Recipient, d.exportFile)
+	sum, err := d.downloadExport(ctx, d.api, d.tenantName, e.Recipient, d.exportFile)
 	if err != nil {
 		return err
 	}
-	return confirmExport(ctx, d.api, d.name, sum)
+	return confirmExport(ctx, d.api, d.tenantName, sum)
 }
 
 func confirmExport(ctx context.Context, api *client.Client, name, sum string) error {
@@ -57,7 +57,7 @@ type erasureResult struct {
 
 // printCertificate prints the certificate of destruction for a completed erasure.
 func (d *tenantDeletion) printCertificate(ctx context.Context, e *wire.Erasure) error {
-	c, err := d.api.Certificate(ctx, d.name)
+	c, err := d.api.Certificate(ctx, d.tenantName)
 	if err != nil {
 		return err
 	}

@@ -178,7 +178,7 @@ func TestTenantDeleteIsBlockedByLegalHoldAndRetentionPeriod(t *testing.T) {
 	}
 }
 
-func TestTenantDeleteWaitsForExport(t *testing.T) {
+func TestTenantDeletionWaitsUntilItsDataExportIsDownloaded(t *testing.T) {
 	t.Parallel()
 	s, f, vkey := startNodeWithTenantErasure(t)
 	id, err := age.GenerateX25519Identity()

@@ -40,7 +40,7 @@ func TestUsageReportShowsSparklines(t *testing.T) {
 	}
 }
 
-func TestUsageReportOmitsZeroColumns(t *testing.T) {
+func TestUsageReportOmitsColumnsThatAreZeroInEveryRow(t *testing.T) {
 	t.Parallel()
 	s, f := startNodeWithTeams(t)
 	month, _ := previousMonths()
@@ -54,7 +54,7 @@ func TestUsageReportOmitsZeroColumns(t *testing.T) {
 
 func TestProviderTestCommandShowsProgress(t *testing.T) {
 	t.Parallel()
-	s, _ := startLaunchFixture(t, readyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
+	s, _ := startReadinessCheckFixture(t, productionReadyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
 	for _, s.isTerminal = range []bool{true, false} {
 		if _, out, errs := s.run("provider", "test", "tried", "--tenant", "acme", "--model",
 			"echo"); strings.Contains(errs, "] connection") != s.isTerminal {

@@ -31,11 +31,11 @@ type topView struct {
 	wire.Activity
 	Nodes []wire.NodeStatus `json:"nodes,omitempty"` // empty unless the caller may view the cluster
 
-	app              *app
-	tenant           string
-	maxRows          int
-	isNodeListDenied bool // the caller may not view the cluster
-	rateHistory      map[bulkhead.TenantID][]float64
+	app                *app
+	tenant             string
+	maxRows            int
+	isNodeListDenied   bool // the caller may not view the cluster
+	requestRateHistory map[bulkhead.TenantID][]float64
 }
 
 func (a *app) topCommand() *cobra.Command {
@@ -121,7 +121,7 @@ func (t *topView) readActivityUpdates(ctx context.Context, frames int, show func
 func (t *topView) update(ctx context.Context, api *client.Client, frame wire.Activity) {
 	rates := map[bulkhead.TenantID][]float64{}
 	for _, r := range frame.Tenants {
-		past := append(slices.Clone(t.rateHistory[r.Tenant]), r.Rate)
+		past := append(slices.Clone(t.requestRateHistory[r.Tenant]), r.Rate)
 		rates[r.Tenant] = past[max(0, len(past)-topSparklineSampleCount):]
 	}
 	var st wire.ClusterStatus
@@ -132,7 +132,7 @@ func (t *topView) update(ctx context.Context, api *client.Client, frame wire.Act
 	}
 	t.Activity = frame
 	t.Nodes = st.Nodes
-	t.rateHistory = rates
+	t.requestRateHistory = rates
 }
 
 func (t *topView) tenantTable() output.Table {
@@ -145,7 +145,7 @@ func (t *topView) tenantTable() output.Table {
 		slices.Sort(cost)
 		limit, _ := formatMostUsedLimit(r)
 		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate),
-			fmt.Sprintf("%*s", topSparklineSampleCount, output.Sparkline(t.rateHistory[r.Tenant])),
+			fmt.Sprintf("%*s", topSparklineSampleCount, output.Sparkline(t.requestRateHistory[r.Tenant])),
 			fmt.Sprintf("%5d", r.Requests), fmt.Sprintf("%6d", r.Failed), fmt.Sprintf("%7d", r.Refused), strings.Join(cost, " + "), limit)
 	}
 	return out

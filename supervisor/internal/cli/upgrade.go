@@ -38,7 +38,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 				}
 			}
 			add("configuration", checkUpgradeConfig(path))
-			add("feature level", checkFeatureLevel(st.Level, state.Level()))
+			add("feature level", checkClusterCompatibilityVersion(st.Level, state.Level()))
 			add("cluster", checkClusterHealth(&st))
 			add("order", planRestartOrder(st.Nodes, a.daemonEntryPoints.Version))
 			return a.print(t, t.Records())
@@ -63,9 +63,9 @@ func checkUpgradeConfig(path string) upgradeFinding {
 	return upgradeFinding{"ok", "this build accepts " + path}
 }
 
-// checkFeatureLevel compares the feature level (the compatibility version that all nodes agree on) that is
+// checkClusterCompatibilityVersion compares the feature level (the compatibility version that all nodes agree on) that is
 // active in the cluster with the highest that this build supports.
-func checkFeatureLevel(active, supported uint32) upgradeFinding {
+func checkClusterCompatibilityVersion(active, supported uint32) upgradeFinding {
 	switch {
 	case supported < active:
 		return upgradeFinding{"stop", fmt.Sprintf("the cluster is at %d, but this build supports only %d", active, supported)}

@@ -83,7 +83,7 @@ func TestTablesFit120Columns(t *testing.T) {
 	}
 }
 
-func TestTyposGetSuggestions(t *testing.T) {
+func TestMistypedCommandsAndArgumentsGetDidYouMeanSuggestions(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	for args, want := range map[string]string{

@@ -30,7 +30,7 @@ func (p *usageFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&p.tenant, "tenant", "", "limit to this tenant")
 }
 
-func (p *usageFlags) addByFlag(c *cobra.Command) {
+func (p *usageFlags) addGroupByFlag(c *cobra.Command) {
 	c.Flags().StringSliceVar(&p.groupBy, "by", []string{"tenant"}, "group by any of "+strings.Join(ledger.Dimensions(), ","))
 }
 
@@ -105,10 +105,10 @@ func (a *app) usageCommand() *cobra.Command {
 		v.sortColumn = q.Sort
 		return a.fetchAndPrintCostReport(cmd.Context(), &v, q)
 	})
-	p.addByFlag(c)
+	p.addGroupByFlag(c)
 	c.Flags().StringVar(&p.sortColumn, "sort", "", "sort by this numeric column, descending (default: cost, or time if grouped by time)")
 	v.addFlags(c)
-	c.AddCommand(a.usageExplainCommand(), a.usageDigestCommand(),
+	c.AddCommand(a.usageExplainCommand(), a.dailyUsageReportCommand(),
 		a.usageReportCommand("report", "Print usage for scripts: all time and all columns by default, sorted by group", output.FormatTable),
 		a.usageReportCommand("export", "Export usage grouped by every dimension, as CSV by default", output.FormatCSV))
 	return c
@@ -186,7 +186,7 @@ func (a *app) usageReportCommand(name, short string, defaultFormat output.Format
 	c.Flags().BoolVar(&utc, "utc", false, "use UTC for days and hours instead of each tenant's time zone")
 	p.addFlags(c)
 	if defaultFormat != output.FormatCSV {
-		p.addByFlag(c)
+		p.addGroupByFlag(c)
 	} else {
 		c.Flags().StringVar(&fileFormat, "format", "", "parquet writes a file for DuckDB, ClickHouse, pandas and similar tools")
 		c.Flags().StringVar(&out, "out", "", "write to this file")

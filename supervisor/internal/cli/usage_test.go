@@ -60,7 +60,7 @@ func previousMonths() (last, before string) {
 const oneUSD = bulkhead.Money(1_000_000_000_000)
 
 // Rows are sorted by cost and show their owner. The total includes the rows that --top hides.
-func TestUsageTableShowsChangesAndTotals(t *testing.T) {
+func TestUsageTableShowsCostChangeSincePreviousPeriodAndTotalRow(t *testing.T) {
 	t.Parallel()
 	s, f := startNodeWithTeams(t)
 	last, before := previousMonths()
@@ -150,7 +150,7 @@ func trimLines(out string) string {
 	return strings.Join(lines, "\n")
 }
 
-func TestUsageExplainListsCostDrivers(t *testing.T) {
+func TestUsageExplainCommandListsCausesOfCostChangeBetweenPeriods(t *testing.T) {
 	t.Parallel()
 	s, f := startNodeWithTeams(t)
 	last, before := previousMonths()

@@ -21,18 +21,18 @@ func modelDir(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// tinyModel returns the content of a 1 MiB safetensors file.
-func tinyModel() string {
+// tinySafetensorsFile returns the content of a 1 MiB safetensors file.
+func tinySafetensorsFile() string {
 	const header = `{"a":{"dtype":"U8","shape":[1048576],"data_offsets":[0,1048576]}}`
 	return string(rune(len(header))) + strings.Repeat("\x00", 7) + header + strings.Repeat("x", 1<<20)
 }
 
-func TestWeightsUploadSkipsExistingFiles(t *testing.T) {
+func TestModelWeightsUploadSkipsFilesThatTheServerAlreadyHas(t *testing.T) {
 	t.Parallel()
 	s, f := startNode(t)
 	s.mustRun("apply", "-f",
 		s.tempFile("acme.yaml", "kind: Tenant\nmetadata: {name: acme}\nspec: {owner: owner@bank.example, cost_center: CC-1}\n"))
-	dir := modelDir(t, map[string]string{"model.safetensors": tinyModel(), "config.json": "{}"})
+	dir := modelDir(t, map[string]string{"model.safetensors": tinySafetensorsFile(), "config.json": "{}"})
 	s.isTerminal = true
 	add := func() string {
 		t.Helper()

@@ -42,13 +42,13 @@ var formActions = []formAction{
 	{Name: "create-key", Title: "Create a key", Parent: "keys", run: createKey, resultTemplate: "new-key"},
 	{Name: "rotate-key", Title: "Rotate the key", Parent: "keys", ConfirmField: "id", run: rotateKey, resultTemplate: "new-key"},
 	{Name: "revoke-key", Title: "Revoke the key", Parent: "keys", ConfirmField: "id", run: revokeKey},
-	{Name: "create-grant", Title: "Grant access to the request log", Parent: "users", run: createGrant},
-	{Name: "revoke-grant", Title: "Revoke the grant", Parent: "users", run: revokeGrant},
+	{Name: "create-grant", Title: "Grant access to the request log", Parent: "users", run: createLogAccessGrant},
+	{Name: "revoke-grant", Title: "Revoke the grant", Parent: "users", run: revokeLogAccessGrant},
 	{Name: "drain-node", Title: "Drain the node", Parent: "cluster", ConfirmField: "id", run: drainNode},
 	{Name: "undrain-node", Title: "Stop draining", Parent: "cluster", run: undrainNode},
 	{
 		Name: "run-launch", Title: "Run the launch check", Parent: "launch", ConfirmField: "id",
-		run: runLaunchCheck, resultTemplate: "findings",
+		run: runReadinessCheck, resultTemplate: "findings",
 	},
 	{
 		Name: "verify-audit", Title: "Verify the audit log", Parent: "audit", ReadOnly: true,
@@ -56,7 +56,7 @@ var formActions = []formAction{
 	},
 	{
 		Name: "verify-statement", Title: "Verify a statement", Parent: "statements", ReadOnly: true,
-		run: verifyPastedStatement, resultTemplate: "statement",
+		run: verifyPastedBillingStatement, resultTemplate: "statement",
 	},
 }
 

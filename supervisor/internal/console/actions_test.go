@@ -32,14 +32,14 @@ func TestTenantLimitsChangeOnlyAfterUserConfirmsThePreview(t *testing.T) {
 	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `value="555.00"`)
 }
 
-func TestLimitsFormReplacesOnlyTheLimits(t *testing.T) {
+func TestSubmittingLimitsFormLeavesOtherTenantSettingsUnchanged(t *testing.T) {
 	b := newFixture(t).signIn("admin")
 	b.expect(422, b.newPostRequest("set-limits?tenant=fraud", "daily_cost", `1", tokens: "5`))
 
-	b.applyPlan(b.newPostRequest("set-limits?tenant=fraud&burst=7&requests_per_minute=60&monthly_tokens=2000000"), "fraud")
+	b.submitAndConfirmPreview(b.newPostRequest("set-limits?tenant=fraud&burst=7&requests_per_minute=60&monthly_tokens=2000000"), "fraud")
 	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `value="7"`, `value="2000000"`, "!400.00")
 
-	b.applyPlan(b.newPostRequest("set-limits?tenant=fraud"), "fraud")
+	b.submitAndConfirmPreview(b.newPostRequest("set-limits?tenant=fraud"), "fraud")
 	b.expect(200, b.newGetRequest("set-limits?tenant=fraud"), `!value="7"`)
 	b.expect(200, b.newGetRequest("tenant?tenant=fraud"), "Fraud prevention")
 }
@@ -48,7 +48,7 @@ func TestAPIKeyCanBeCreatedRightAfterCreatingATenant(t *testing.T) {
 	b := newFixture(t).signIn("admin")
 	b.expect(404, b.newGetRequest("tenant?tenant=new"))
 
-	b.applyPlan(b.newPostRequest("create-tenant?name=new&owner=o@bank.example&cost_center=7&project=app&account=bot"), "new")
+	b.submitAndConfirmPreview(b.newPostRequest("create-tenant?name=new&owner=o@bank.example&cost_center=7&project=app&account=bot"), "new")
 	b.expect(200, b.newPostRequest("create-key?tenant=new&account=app/bot&env=prod&seconds=86400"), "expires <time")
 	b.expect(409, b.newPostRequest("create-tenant", "name", "fraud"), "already exists")
 }
@@ -58,7 +58,7 @@ func policyManifest(tenant, model string) string {
 	return "kind: Policy\r\nmetadata: {name: few, tenant: " + tenant + "}\r\nspec: {models: [" + model + "]}"
 }
 
-func TestStalePreviewIsShownAgainInsteadOfBeingApplied(t *testing.T) {
+func TestOutdatedChangePreviewIsRefreshedInsteadOfBeingApplied(t *testing.T) {
 	f := newFixture(t)
 	b, colleague := f.signIn("owner"), f.signIn("admin")
 	allowedModel := func() string {
@@ -67,7 +67,7 @@ func TestStalePreviewIsShownAgainInsteadOfBeingApplied(t *testing.T) {
 	}
 
 	createPlan := b.expect(200, b.newPostRequest("edit-policy", "document", policyManifest("fraud", "private")), ">create<")
-	colleague.applyPlan(colleague.newPostRequest("edit-policy", "document", policyManifest("fraud", "fast")), "few")
+	colleague.submitAndConfirmPreview(colleague.newPostRequest("edit-policy", "document", policyManifest("fraud", "fast")), "few")
 
 	updatePlan := b.expect(409, b.newConfirmRequest(createPlan, "few"), "no longer the one that was confirmed", ">update<")
 	if got := allowedModel(); got != "fast" {
@@ -80,10 +80,10 @@ func TestStalePreviewIsShownAgainInsteadOfBeingApplied(t *testing.T) {
 	}
 }
 
-func TestManifestEditorRejectsOtherTenantsAndCredentials(t *testing.T) {
+func TestManifestEditorRejectsObjectsOfOtherTenantsAndObjectsWithCredentials(t *testing.T) {
 	b := newFixture(t).signIn("owner")
 	b.expect(200, b.newGetRequest("edit-policy?kind=Policy&id=cards"), "profile: pci")
-	b.applyPlan(b.newPostRequest("edit-policy", "document", policyManifest("fraud", "private")), "few")
+	b.submitAndConfirmPreview(b.newPostRequest("edit-policy", "document", policyManifest("fraud", "private")), "few")
 	b.expect(200, b.newGetRequest("policies"), "few", "private")
 
 	b.expect(404, b.newPostRequest("edit-policy", "document", policyManifest("support", "fast")))
@@ -94,7 +94,7 @@ spec: {adapter: openai, base_url: 'https://x.example', credential: {env: HOME}}`
 	b.expect(422, b.newPostRequest("edit-route", "document", provider), "set credentials with")
 }
 
-func TestKeyIsShownOnlyOnce(t *testing.T) {
+func TestNewAPIKeySecretIsShownOnlyOnce(t *testing.T) {
 	b := newFixture(t).signIn("owner")
 	const create = "create-key?account=scoring/backend&env=test&idempotency_key=ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 	created := regexp.MustCompile(`"(bh_\w+)"> <small>(key_\w+)`).FindStringSubmatch(b.expect(200, b.newPostRequest(create)).Body.String())
@@ -139,12 +139,12 @@ func TestAuditorCanVerifyAuditLogAndBillingStatement(t *testing.T) {
 
 // The console's live list of requests must also leave only one audit record and must not wake the workers of idle
 // tenants.
-func TestLiveViewStreamsMatchingRequestsUntilSignOut(t *testing.T) {
+func TestLiveRequestListStreamsRequestsMatchingItsFilterUntilSignOut(t *testing.T) {
 	for user, action := range map[string]string{"owner": "logs", "admin": "follow-requests"} {
 		t.Run(user, func(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t)
-			f.recordRequests(f.servedReceipt("lending/assistant", time.Now().Add(-3*time.Hour), 1, 0))
+			f.recordRequests(f.successfulRequestUsageRecord("lending/assistant", time.Now().Add(-3*time.Hour), 1, 0))
 			b := f.signIn(user)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
@@ -152,8 +152,8 @@ func TestLiveViewStreamsMatchingRequestsUntilSignOut(t *testing.T) {
 
 			// Each round records one request that matches the filter and one that does not.
 			nextRound := func() (matchingID, row string) {
-				matching := f.servedReceipt("fraud/scoring", time.Now(), 1, 0)
-				f.recordRequests(f.servedReceipt("fraud/scoring", time.Now(), 1, 1), matching)
+				matching := f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 1, 0)
+				f.recordRequests(f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 1, 1), matching)
 				for events.Scan() {
 					if strings.HasPrefix(events.Text(), "data:") {
 						return string(matching.Request), events.Text()

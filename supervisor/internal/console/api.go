@@ -142,7 +142,7 @@ type valueOrErrorMessage struct {
 	Error string     // message for the user if the call failed
 }
 
-func newOptionalResult(value any, err error) valueOrErrorMessage {
+func newValueOrErrorMessage(value any, err error) valueOrErrorMessage {
 	if err != nil {
 		_, message := explainError(err)
 		return valueOrErrorMessage{Error: message}
@@ -155,24 +155,24 @@ func newOptionalResult(value any, err error) valueOrErrorMessage {
 
 // TryCluster returns the status of the cluster. A failure is reported in the result, so that the rest of the
 // page still renders.
-func (a templateAPI) TryCluster() valueOrErrorMessage { return newOptionalResult(a.Cluster()) }
+func (a templateAPI) TryCluster() valueOrErrorMessage { return newValueOrErrorMessage(a.Cluster()) }
 
 // TryWorker returns the status of the tenant's worker process (a wire.Worker). A failure is reported in the
 // result, so that the rest of the page still renders.
 func (a templateAPI) TryWorker() valueOrErrorMessage {
-	return newOptionalResult(asJSON(a.page.client().Worker(a.page.ctx(), a.page.Tenant)))
+	return newValueOrErrorMessage(asJSON(a.page.client().Worker(a.page.ctx(), a.page.Tenant)))
 }
 
 // TryLimits returns the tenant's limits and their use (a list of control.LimitStatus). A failure is reported in
 // the result, so that the rest of the page still renders.
 func (a templateAPI) TryLimits() valueOrErrorMessage {
-	return newOptionalResult(asJSON(a.page.client().Limits(a.page.ctx(), wire.LimitsQuery{Tenant: a.page.Tenant})))
+	return newValueOrErrorMessage(asJSON(a.page.client().Limits(a.page.ctx(), wire.LimitsQuery{Tenant: a.page.Tenant})))
 }
 
 // TryModels returns the status of the tenant's hosted models (a wire.HostedModels). A failure is reported in the
 // result, so that the rest of the page still renders.
 func (a templateAPI) TryModels() valueOrErrorMessage {
-	return newOptionalResult(asJSON(a.page.client().ListModels(a.page.ctx(), a.page.Tenant)))
+	return newValueOrErrorMessage(asJSON(a.page.client().ListModels(a.page.ctx(), a.page.Tenant)))
 }
 
 // Objects returns the objects of one kind.

@@ -48,7 +48,7 @@ func (f *fixture) monthOfUsage() map[bulkhead.TenantID][]receipt.Receipt {
 			cents /= 2
 		}
 
-		r := f.servedReceipt(teams[team], at, int64(cents), n)
+		r := f.successfulRequestUsageRecord(teams[team], at, int64(cents), n)
 		if n%13 == 0 {
 			r.Outcome = failures[n%4]
 			r.Status, r.Code = 502, "upstream_error"

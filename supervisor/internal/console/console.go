@@ -33,9 +33,9 @@ const (
 	maxSignInFormBytes = 8 << 10  // size limit of the sign-in form, which needs no session
 	maxJSONLinesBytes  = 64 << 20 // size limit of a streamed API response, which an untrusted worker may produce
 
-	browserIOTimeout = 30 * time.Second // limits sending a form and receiving a response
-	pageTimeout      = 30 * time.Second // limits the API calls of one page
-	actionTimeout    = 5 * time.Minute  // limits the API calls of one action
+	browserIOTimeout  = 30 * time.Second // limits sending a form and receiving a response
+	pageTimeout       = 30 * time.Second // limits the API calls of one page
+	formActionTimeout = 5 * time.Minute  // limits the API calls of one action
 )
 
 // Config configures a Console. All fields except Providers are required.
@@ -115,7 +115,7 @@ func (c *Console) registerPages() {
 	}
 	for _, action := range formActions {
 		c.handleSignedIn(http.MethodGet, action.Name, pageTimeout, action.serveForm)
-		c.handleSignedIn(http.MethodPost, action.Name, actionTimeout, action.submit)
+		c.handleSignedIn(http.MethodPost, action.Name, formActionTimeout, action.submit)
 	}
 }
 

@@ -51,9 +51,9 @@ func (p *pageContext) ctx() context.Context { return p.r.Context() }
 
 // loadSession finds the browser's session, identifies its user, reads the form and selects the tenant.
 func (p *pageContext) loadSession() error {
-	mode := lookupTouch
+	mode := sessionLookupResetIdleTimer
 	if p.isBackgroundRequest() {
-		mode = lookupPeek // Automatic refreshes must not keep an unattended session alive.
+		mode = sessionLookupReadOnly // Automatic refreshes must not keep an unattended session alive.
 	}
 	p.session = p.findSession(mode)
 	if p.session == nil {

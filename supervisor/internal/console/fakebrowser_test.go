@@ -13,9 +13,9 @@ import (
 )
 
 var (
-	alertPattern       = regexp.MustCompile(`role="alert">[^<]*`)
-	hiddenFieldPattern = regexp.MustCompile(`<input type="hidden" name="([^"]*)" value="([^"]*)">`)
-	formActionPattern  = regexp.MustCompile(`<form class="card fields" method="post" action="([^"]*)"`)
+	htmlAlertMessagePattern = regexp.MustCompile(`role="alert">[^<]*`)
+	hiddenFieldPattern      = regexp.MustCompile(`<input type="hidden" name="([^"]*)" value="([^"]*)">`)
+	formActionPattern       = regexp.MustCompile(`<form class="card fields" method="post" action="([^"]*)"`)
 )
 
 // fakeBrowser sends requests to the fixture's console with one cookie.
@@ -70,8 +70,8 @@ func (b *fakeBrowser) newConfirmRequest(planPage *httptest.ResponseRecorder, typ
 	return b.postValues(html.UnescapeString(action[1]), fields)
 }
 
-// applyPlan submits a form that first shows a preview of its changes, and confirms them by typing name.
-func (b *fakeBrowser) applyPlan(form *http.Request, name string) {
+// submitAndConfirmPreview submits a form that first shows a preview of its changes, and confirms them by typing name.
+func (b *fakeBrowser) submitAndConfirmPreview(form *http.Request, name string) {
 	b.t.Helper()
 	b.expect(http.StatusSeeOther, b.newConfirmRequest(b.expect(http.StatusOK, form), name))
 }
@@ -88,7 +88,7 @@ func (b *fakeBrowser) expect(status int, r *http.Request, texts ...string) *http
 	b.t.Helper()
 	w := b.send(r)
 	if w.Code != status {
-		b.t.Errorf("%s %s: status %d, want %d %s", r.Method, r.URL, w.Code, status, alertPattern.Find(w.Body.Bytes()))
+		b.t.Errorf("%s %s: status %d, want %d %s", r.Method, r.URL, w.Code, status, htmlAlertMessagePattern.Find(w.Body.Bytes()))
 	}
 	for _, text := range texts {
 		text, wantAbsent := strings.CutPrefix(text, "!")

@@ -241,9 +241,9 @@ func sampleWorkerStatus(context.Context, bulkhead.TenantID) (wire.Worker, error)
 	return worker, nil
 }
 
-// servedReceipt returns the usage record of a served request of team, which is TENANT/PROJECT. variant selects the
+// successfulRequestUsageRecord returns the usage record of a served request of team, which is TENANT/PROJECT. variant selects the
 // model and varies the tokens and the latency. Variant 0 uses the model fast, and variant 1 the model smart.
-func (f *fixture) servedReceipt(team string, at time.Time, cents, variant int64) receipt.Receipt {
+func (f *fixture) successfulRequestUsageRecord(team string, at time.Time, cents, variant int64) receipt.Receipt {
 	routes := []struct{ model, provider, upstreamModel string }{
 		{"fast", "openai", "gpt-5-mini"},
 		{"smart", "openai", "gpt-5"},
@@ -297,9 +297,9 @@ func (f *fixture) withSampleData() *fixture {
 	f.finalizedBillingMonth = past.Format("2006-01")
 	for i, team := range slices.Sorted(maps.Keys(f.keysByProject)) {
 		n := int64(i)
-		f.CommitReceipts(f.t, f.servedReceipt(team, past, 81234+n*977, 0), f.servedReceipt(team, past, 145078-n*9133, 1))
+		f.CommitReceipts(f.t, f.successfulRequestUsageRecord(team, past, 81234+n*977, 0), f.successfulRequestUsageRecord(team, past, 145078-n*9133, 1))
 
-		recent := f.servedReceipt(team, time.Now(), 31+n, 0)
+		recent := f.successfulRequestUsageRecord(team, time.Now(), 31+n, 0)
 		recent.Attempt = 2
 		recent.LatencyMS = 780 + n*97
 		f.recordRequests(recent)
@@ -351,8 +351,8 @@ func (f *fixture) addSampleGPUs() {
 	}
 }
 
-// setTimeZonesToNoon moves all tenants to a time zone in which the day cannot end during the test.
-func (f *fixture) setTimeZonesToNoon() {
+// moveTenantsToTimeZoneWhereItIsNoon moves all tenants to a time zone in which the day cannot end during the test.
+func (f *fixture) moveTenantsToTimeZoneWhereItIsNoon() {
 	tenants := f.Cluster.State().View().Objects(manifest.KindTenant)
 	for i := range tenants {
 		spec := *tenants[i].Spec.(*manifest.Tenant)
@@ -378,7 +378,7 @@ func numberedTenant(i int) string { return fmt.Sprintf("t%05d", i) }
 
 // chargeTenant commits one current request with the given cost for a tenant without projects.
 func (f *fixture) chargeTenant(tenant string, cents int64) {
-	r := f.servedReceipt(tenant, time.Now(), cents, 0)
+	r := f.successfulRequestUsageRecord(tenant, time.Now(), cents, 0)
 	r.Env, r.Account = "", ""
 	f.CommitReceipts(f.t, r)
 }

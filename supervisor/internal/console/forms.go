@@ -53,7 +53,7 @@ func rotateKey(p *pageContext) (any, error) {
 
 func revokeKey(p *pageContext) (any, error) { return p.client().RevokeKey(p.ctx(), p.Param("id")) }
 
-func createGrant(p *pageContext) (any, error) {
+func createLogAccessGrant(p *pageContext) (any, error) {
 	seconds, err := p.intParam("seconds")
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func createGrant(p *pageContext) (any, error) {
 	return p.client().CreateGrant(p.ctx(), p.Tenant, req)
 }
 
-func revokeGrant(p *pageContext) (any, error) {
+func revokeLogAccessGrant(p *pageContext) (any, error) {
 	return nil, p.client().RevokeGrant(p.ctx(), p.Tenant, p.Param("id"))
 }
 
@@ -83,7 +83,7 @@ func verifyAuditLog(p *pageContext) (any, error) {
 	return lines, err
 }
 
-func runLaunchCheck(p *pageContext) (any, error) {
+func runReadinessCheck(p *pageContext) (any, error) {
 	project := p.Param("id")
 	if p.Tenant == "" || !bulkhead.ValidName(project) {
 		return nil, userError(http.StatusBadRequest, "Select a tenant and one of its projects.")

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// maxLiveStreams limits the live-updating request lists that one session can have open.
-	maxLiveStreams = 6
-	// heartbeatInterval is how often a live-updating request list checks that the user's roles are unchanged.
-	heartbeatInterval = 15 * time.Second
+	// maxLiveStreamsPerSession limits the live-updating request lists that one session can have open.
+	maxLiveStreamsPerSession = 6
+	// liveStreamHeartbeatInterval is how often a live-updating request list checks that the user's roles are unchanged.
+	liveStreamHeartbeatInterval = 15 * time.Second
 )
 
 // UsesTenantLog reports whether the page reads requests from the tenant's own request log, which the user's role
@@ -65,7 +65,7 @@ func (p *pageContext) requestsQuery() wire.RequestsQuery {
 // Requests returns the newest requests that match the page's filters, in the JSON form of wire.Requests.
 func (a templateAPI) Requests() (any, error) {
 	if a.page.UsesTenantLog() {
-		return a.tenantLogRequests()
+		return a.requestsFromTenantLog()
 	}
 
 	query := a.page.requestsQuery()
@@ -79,7 +79,7 @@ func (a templateAPI) Requests() (any, error) {
 	return asJSON(a.page.client().ListRequests(a.page.ctx(), query))
 }
 
-func (a templateAPI) tenantLogRequests() (any, error) {
+func (a templateAPI) requestsFromTenantLog() (any, error) {
 	before, err := a.page.parsePaginationCursor()
 	if err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (a templateAPI) tenantLogRequests() (any, error) {
 func (p *pageContext) streamLiveRequests() error {
 	open := p.session.liveStreamCount.Add(1)
 	defer p.session.liveStreamCount.Add(-1)
-	if open > maxLiveStreams {
+	if open > maxLiveStreamsPerSession {
 		return userError(http.StatusTooManyRequests, "This session has too many live views.")
 	}
 
@@ -134,12 +134,12 @@ func (p *pageContext) sendEvents(requests <-chan jsonObject) {
 	p.w.Header().Set("Content-Type", "text/event-stream")
 	p.w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise buffer the events.
 	conn := http.NewResponseController(p.w)
-	heartbeat := time.NewTicker(heartbeatInterval)
+	heartbeat := time.NewTicker(liveStreamHeartbeatInterval)
 	defer heartbeat.Stop()
 
 	event := "retry: 10000" // the browser's reconnection delay in milliseconds
-	for p.findSession(lookupPeek) != nil {
-		_ = conn.SetWriteDeadline(time.Now().Add(heartbeatInterval + browserIOTimeout)) // It fails only without a connection.
+	for p.findSession(sessionLookupReadOnly) != nil {
+		_ = conn.SetWriteDeadline(time.Now().Add(liveStreamHeartbeatInterval + browserIOTimeout)) // It fails only without a connection.
 		if _, err := io.WriteString(p.w, event+"\n\n"); err != nil {
 			return
 		}

@@ -90,7 +90,7 @@ func checkNoActiveContent(t *testing.T, w *httptest.ResponseRecorder) {
 func TestUserInputIsEscapedOnPagesAndForms(t *testing.T) {
 	const evil = `"><evil onclick="x" data-load="keys"></textarea><script>x</script>`
 	f := newFixture(t).withSampleData()
-	request := f.servedReceipt("fraud/scoring", time.Now(), 1, 0)
+	request := f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 1, 0)
 	request.User = evil
 	request.Model = evil
 	request.UpstreamModel = evil
@@ -139,19 +139,19 @@ func TestViewingPromptsRequiresAnAccessGrantAndIsAudited(t *testing.T) {
 	b.expect(403, b.newGetRequest(page+"&reason=ticket-8"), "!confidential")
 }
 
-func TestOverviewAndLatencyCoverOnlyVisibleTenants(t *testing.T) {
+func TestOverviewAndLatencyPagesIncludeOnlyTenantsVisibleToUser(t *testing.T) {
 	f := newFixture(t)
-	f.setTimeZonesToNoon()
+	f.moveTenantsToTimeZoneWhereItIsNoon()
 	now := time.Now()
 	fraud := make([]receipt.Receipt, 100)
 	for i := range fraud {
-		fraud[i] = f.servedReceipt("fraud/scoring", now, 3, 0)
+		fraud[i] = f.successfulRequestUsageRecord("fraud/scoring", now, 3, 0)
 		fraud[i].LatencyMS = 1100 - int64(i)
 	}
 	f.recordRequests(fraud...)
-	f.recordRequests(f.servedReceipt("marketing/assistant", now.Add(-26*time.Hour), 70, 0))
-	f.recordRequests(f.servedReceipt("marketing/assistant", now, 500, 0))
-	f.recordRequests(f.servedReceipt("lending/assistant", now.Add(-72*time.Hour), 9, 0))
+	f.recordRequests(f.successfulRequestUsageRecord("marketing/assistant", now.Add(-26*time.Hour), 70, 0))
+	f.recordRequests(f.successfulRequestUsageRecord("marketing/assistant", now, 500, 0))
+	f.recordRequests(f.successfulRequestUsageRecord("lending/assistant", now.Add(-72*time.Hour), 9, 0))
 
 	for user, want := range map[string]string{
 		"admin": "tenants=5 top=marketing cost=8.00 before=0.70 budget=3.00/920.00 requests=101 latency={101 1050 1099 []}",
@@ -177,7 +177,7 @@ func TestOverviewAndLatencyCoverOnlyVisibleTenants(t *testing.T) {
 func TestOverviewListsTheTenMostExpensiveTenants(t *testing.T) {
 	f := newFixture(t)
 	f.addTenants(20)
-	f.setTimeZonesToNoon()
+	f.moveTenantsToTimeZoneWhereItIsNoon()
 	for i := range 20 {
 		f.chargeTenant(numberedTenant(i), int64(i*7%20))
 	}
@@ -195,9 +195,9 @@ func TestOverviewListsTheTenMostExpensiveTenants(t *testing.T) {
 
 func TestCostChartAxisMaximumIsRoundedUp(t *testing.T) {
 	f := newFixture(t)
-	f.setTimeZonesToNoon()
+	f.moveTenantsToTimeZoneWhereItIsNoon()
 	firstDay := time.Now().Add(-29 * 24 * time.Hour)
-	f.recordRequests(f.servedReceipt("fraud/scoring", firstDay, 100, 0), f.servedReceipt("fraud/scoring", time.Now(), 350, 0))
+	f.recordRequests(f.successfulRequestUsageRecord("fraud/scoring", firstDay, 100, 0), f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 350, 0))
 
 	b := f.signIn("user")
 	b.expect(200, b.newGetRequest("tenant"),
@@ -208,8 +208,8 @@ func TestCostChartAxisMaximumIsRoundedUp(t *testing.T) {
 
 func TestChartAxisShowsFractionsOfACent(t *testing.T) {
 	f := newFixture(t)
-	f.setTimeZonesToNoon()
-	f.recordRequests(f.servedReceipt("fraud/scoring", time.Now(), 5, 0))
+	f.moveTenantsToTimeZoneWhereItIsNoon()
+	f.recordRequests(f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 5, 0))
 
 	b := f.signIn("user")
 	b.expect(200, b.newGetRequest("tenant"), "<span>0.05</span><span>0.025</span>")

@@ -21,7 +21,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-func TestStreamsEndWhenTheTokenBecomesInvalid(t *testing.T) {
+func TestLiveRequestStreamsEndWhenUsersTokenBecomesInvalid(t *testing.T) {
 	for user, path := range map[string]string{"owner": "logs?tenant=fraud&follow=true&content=true", "admin": "requests/follow"} {
 		t.Run(user, func(t *testing.T) {
 			t.Parallel()
@@ -40,21 +40,21 @@ func TestStreamsEndWhenTheTokenBecomesInvalid(t *testing.T) {
 	}
 }
 
-// breakableRecorder is an audit recorder that fails once broken is set.
-type breakableRecorder struct {
+// breakableAuditRecorder is an audit recorder that fails once broken is set.
+type breakableAuditRecorder struct {
 	authz.Recorder
 	broken atomic.Bool
 }
 
-func (r *breakableRecorder) Record(ctx context.Context, log string, event audit.Event) error {
+func (r *breakableAuditRecorder) Record(ctx context.Context, log string, event audit.Event) error {
 	if r.broken.Load() {
 		return errors.New("no quorum")
 	}
 	return r.Recorder.Record(ctx, log, event)
 }
 
-func TestStatusPagesAreAuditedButWorkWithoutTheAuditLog(t *testing.T) {
-	var recorder breakableRecorder
+func TestClusterStatusPageViewsAreAuditedButStillWorkIfAuditLogIsDown(t *testing.T) {
+	var recorder breakableAuditRecorder
 	f := newFixture(t, func(cfg *admin.Config) {
 		recorder.Recorder = cfg.Auth.Recorder
 		cfg.Auth.Recorder = &recorder
@@ -101,7 +101,7 @@ func (f *limitIgnoringWorkers) Query(context.Context, bulkhead.TenantID) (*http.
 func TestRequestListStopsReadingFromWorkerOnceLimitIsReached(t *testing.T) {
 	var workers limitIgnoringWorkers
 	f := newFixture(t, func(cfg *admin.Config) { cfg.Workloads.Workers = &workers })
-	f.recordRequests(f.servedReceipt("fraud/scoring", time.Now(), 1, 0))
+	f.recordRequests(f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 1, 0))
 	workers.record = f.logs["fraud"][0]
 
 	got, err := f.clientOf("admin").ListRequests(t.Context(), wire.RequestsQuery{Limit: 5})
@@ -124,7 +124,7 @@ func TestFullSessionStoreEvictsFromUsersWithMostSessions(t *testing.T) {
 	if len(s.byID) != maxSessionsPerNode {
 		t.Errorf("%d sessions, want %d", len(s.byID), maxSessionsPerNode)
 	}
-	if s.find(oldest, "", lookupPeek) == nil {
+	if s.find(oldest, "", sessionLookupReadOnly) == nil {
 		t.Error("the bystander's only session was evicted")
 	}
 }
@@ -172,9 +172,9 @@ func TestBackgroundRequestsDoNotKeepTheSessionAlive(t *testing.T) {
 
 func TestConcurrentLiveRequestStreamsPerSessionAreLimited(t *testing.T) {
 	b := newFixture(t).signIn("owner")
-	for i := range maxLiveStreams + 1 {
+	for i := range maxLiveStreamsPerSession + 1 {
 		want := http.StatusOK
-		if i == maxLiveStreams {
+		if i == maxLiveStreamsPerSession {
 			want = http.StatusTooManyRequests
 		}
 		if got := b.openStream(b.console, b.newGetRequest("live")).StatusCode; got != want {

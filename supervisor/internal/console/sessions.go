@@ -101,9 +101,9 @@ func (s *Sessions) evictOldest(matches func(*session) bool) {
 type sessionLookupMode int
 
 const (
-	lookupPeek   sessionLookupMode = iota // leave the session unchanged
-	lookupTouch                           // restart the session's idle timeout
-	lookupRemove                          // end the session
+	sessionLookupReadOnly       sessionLookupMode = iota // leave the session unchanged
+	sessionLookupResetIdleTimer                          // restart the session's idle timeout
+	sessionLookupAndRemove                               // end the session
 )
 
 // find returns the session with the given secret. It returns nil if there is none, it has expired, or it is bound
@@ -117,9 +117,9 @@ func (s *Sessions) find(secret, fingerprint string, mode sessionLookupMode) *ses
 	switch {
 	case !ok || sess.browserFingerprint != fingerprint || sess.isExpired():
 		return nil
-	case mode == lookupTouch:
+	case mode == sessionLookupResetIdleTimer:
 		sess.lastUsed = time.Now()
-	case mode == lookupRemove:
+	case mode == sessionLookupAndRemove:
 		delete(s.byID, id)
 	}
 	return sess

@@ -103,7 +103,7 @@ func addSession(s *Sessions, user string) (secret string) {
 	return s.add(&session{user: user, expiresAt: time.Now().Add(maxSessionLifetime)})
 }
 
-func TestLinksAndSessionsExpire(t *testing.T) {
+func TestSignInLinksAndSessionsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Sessions
 		checkLifetime := func(name, secret string, mode sessionLookupMode, wantMinutes int) {
@@ -119,9 +119,9 @@ func TestLinksAndSessionsExpire(t *testing.T) {
 		}
 
 		_, link, _ := strings.Cut(s.NewLink("a", "a").Link, "#")
-		checkLifetime("a link", link, lookupPeek, 15)
-		checkLifetime("an idle session", addSession(&s, "a"), lookupPeek, 30)
-		checkLifetime("an active session", addSession(&s, "a"), lookupTouch, 600)
+		checkLifetime("a link", link, sessionLookupReadOnly, 15)
+		checkLifetime("an idle session", addSession(&s, "a"), sessionLookupReadOnly, 30)
+		checkLifetime("an active session", addSession(&s, "a"), sessionLookupResetIdleTimer, 600)
 	})
 }
 
@@ -137,14 +137,14 @@ func TestUserWithTooManySessionsLosesTheOldest(t *testing.T) {
 		if len(s.byID) != maxSessionsPerUser+1 {
 			t.Errorf("%d sessions, want %d", len(s.byID), maxSessionsPerUser+1)
 		}
-		if s.find(bystander, "", lookupPeek) == nil || s.find(oldest, "", lookupPeek) != nil {
+		if s.find(bystander, "", sessionLookupReadOnly) == nil || s.find(oldest, "", sessionLookupReadOnly) != nil {
 			t.Error("the wrong session was evicted")
 		}
 	})
 }
 
 // The provider's first token expires at once and is not accepted by the API, so the sign-in must renew it.
-func TestSSOSignInChecksStateAndRenewsTheToken(t *testing.T) {
+func TestSSOSignInChecksOAuthStateAndRefreshesExpiredToken(t *testing.T) {
 	var renewals atomic.Int32
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

@@ -93,10 +93,10 @@ func (p *pageContext) redeemSignInLink() error {
 	pasted := p.Param("link")
 	secret := pasted[strings.LastIndex(pasted, "#")+1:]
 
-	if link := p.console.cfg.Sessions.find(secret, "", lookupRemove); link != nil {
+	if link := p.console.cfg.Sessions.find(secret, "", sessionLookupAndRemove); link != nil {
 		return p.startSession(&session{token: link.token}, p.Param("next"))
 	}
-	if p.findSession(lookupTouch) != nil {
+	if p.findSession(sessionLookupResetIdleTimer) != nil {
 		return p.redirect("overview") // The user is signed in and has opened the link a second time.
 	}
 	p.console.cfg.OnAuthFailure(p.peerAddress())
@@ -112,7 +112,7 @@ func (p *pageContext) startSession(sess *session, next string) error {
 		return p.renderSignIn(status, "The node did not accept the sign-in. "+message)
 	}
 
-	p.findSession(lookupRemove)
+	p.findSession(sessionLookupAndRemove)
 	sess.user = p.Me.Issuer + " " + p.Me.Subject
 	sess.browserFingerprint = p.browserFingerprint()
 	sess.expiresAt = time.Now().Add(maxSessionLifetime)
@@ -125,7 +125,7 @@ func (p *pageContext) startSession(sess *session, next string) error {
 }
 
 func (p *pageContext) signOut() error {
-	p.findSession(lookupRemove)
+	p.findSession(sessionLookupAndRemove)
 	p.deleteCookie(sessionCookie)
 	return p.redirect("sign-in")
 }

@@ -10,14 +10,14 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// verifiedStatement is a monthly billing statement whose signature and sums have been checked.
-type verifiedStatement struct {
+// verifiedBillingStatement is a monthly billing statement whose signature and sums have been checked.
+type verifiedBillingStatement struct {
 	Statement any    // an archive.Statement as decoded JSON
 	Key       string // the public key that verified the statement's signature
 }
 
 // Statement returns the verified billing statement for the month in the URL parameter "month".
-func (a templateAPI) Statement() (*verifiedStatement, error) {
+func (a templateAPI) Statement() (*verifiedBillingStatement, error) {
 	signed, err := a.page.fetchStatement()
 	if err != nil {
 		return nil, err
@@ -36,9 +36,9 @@ func (p *pageContext) downloadStatement() error {
 	return nil
 }
 
-// verifyPastedStatement verifies the statement in the form. Browsers submit text with CRLF line endings and
+// verifyPastedBillingStatement verifies the statement in the form. Browsers submit text with CRLF line endings and
 // Param trims the final newline, so it first restores the signed bytes.
-func verifyPastedStatement(p *pageContext) (any, error) {
+func verifyPastedBillingStatement(p *pageContext) (any, error) {
 	return p.verifyStatement(strings.ReplaceAll(p.Param("note"), "\r\n", "\n") + "\n")
 }
 
@@ -54,7 +54,7 @@ func (p *pageContext) fetchStatement() (string, error) {
 }
 
 // verifyStatement checks the signature and the sums of a signed statement with the cluster's key.
-func (p *pageContext) verifyStatement(signed string) (*verifiedStatement, error) {
+func (p *pageContext) verifyStatement(signed string) (*verifiedBillingStatement, error) {
 	key, err := p.client().AuditKey(p.ctx())
 	if err != nil {
 		return nil, err
@@ -69,5 +69,5 @@ func (p *pageContext) verifyStatement(signed string) (*verifiedStatement, error)
 		return nil, userError(http.StatusUnprocessableEntity, "The statement is not valid: %v.", err)
 	}
 	decoded, err := asJSON(statement, nil)
-	return &verifiedStatement{Statement: decoded, Key: key.Key}, err
+	return &verifiedBillingStatement{Statement: decoded, Key: key.Key}, err
 }

@@ -183,8 +183,8 @@ func (c *Checker) addPassOrFailFinding(t Team, env, check, success string, probl
 	c.addFinding(t, env, check, Passed, success)
 }
 
-// spec returns the spec of an object, or nil if the object does not exist.
-func (c *Checker) spec(kind manifest.Kind, tenant bulkhead.TenantID, name string) any {
+// objectSpec returns the spec of an object, or nil if the object does not exist.
+func (c *Checker) objectSpec(kind manifest.Kind, tenant bulkhead.TenantID, name string) any {
 	for _, o := range c.objects {
 		if o.Kind == kind && o.Tenant == tenant && o.Name == name {
 			return o.Spec
@@ -195,13 +195,13 @@ func (c *Checker) spec(kind manifest.Kind, tenant bulkhead.TenantID, name string
 
 // tenant returns the team's tenant, or nil if it does not exist.
 func (c *Checker) tenant(t Team) *manifest.Tenant {
-	spec, _ := c.spec(manifest.KindTenant, "", string(t.Tenant)).(*manifest.Tenant)
+	spec, _ := c.objectSpec(manifest.KindTenant, "", string(t.Tenant)).(*manifest.Tenant)
 	return spec
 }
 
 // project returns the team's project, or nil if it does not exist.
 func (c *Checker) project(t Team) *manifest.Project {
-	spec, _ := c.spec(manifest.KindProject, t.Tenant, t.Project).(*manifest.Project)
+	spec, _ := c.objectSpec(manifest.KindProject, t.Tenant, t.Project).(*manifest.Project)
 	return spec
 }
 

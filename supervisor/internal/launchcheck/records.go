@@ -24,17 +24,17 @@ const (
 	pollInterval           = 200 * time.Millisecond
 )
 
-// errNotRecorded means that a record is missing, but may still arrive.
-var errNotRecorded = errors.New("not recorded")
+// errRequestNotYetRecorded means that a record is missing, but may still arrive.
+var errRequestNotYetRecorded = errors.New("not recorded")
 
-// pollUntilRecorded calls attempt until it returns something other than errNotRecorded, or usageRecordWaitTimeout has passed.
+// pollUntilRecorded calls attempt until it returns something other than errRequestNotYetRecorded, or usageRecordWaitTimeout has passed.
 func pollUntilRecorded(ctx context.Context, attempt func() error) error {
 	timeout := time.After(usageRecordWaitTimeout)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		err := attempt()
-		if !errors.Is(err, errNotRecorded) {
+		if !errors.Is(err, errRequestNotYetRecorded) {
 			return err
 		}
 		select {
@@ -63,7 +63,7 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *environmentTestRun) {
 		case err != nil:
 			return err
 		case len(lines) == 0:
-			return fmt.Errorf("%w: request %s in the log of %s", errNotRecorded, id, tr.name)
+			return fmt.Errorf("%w: request %s in the log of %s", errRequestNotYetRecorded, id, tr.name)
 		case len(lines) > 1:
 			return fmt.Errorf("request %s appears %d times in the log of %s", id, len(lines), tr.name)
 		}
@@ -91,7 +91,7 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *environmentTestRun) {
 		c.addFinding(tr.team, tr.name, "tags present", Skipped, "only the tenant's owner or a user with a grant may read the tags")
 		return
 	}
-	c.checkTagsLogged(tr, &line)
+	c.checkCostAttributionTagsLogged(tr, &line)
 }
 
 // fetchLogLines returns the log lines of the successful test request. If the caller may not read the tenant's log,
@@ -128,9 +128,9 @@ func (c *Checker) fetchLogLines(ctx context.Context, tr *environmentTestRun) ([]
 	return lines, nil
 }
 
-// checkTagsLogged verifies that the request can be attributed to an owner, a cost center and a service. It
+// checkCostAttributionTagsLogged verifies that the request can be attributed to an owner, a cost center and a service. It
 // checks the feature tag only if the environment logs full records.
-func (c *Checker) checkTagsLogged(tr *environmentTestRun, line *wire.LogLine) {
+func (c *Checker) checkCostAttributionTagsLogged(tr *environmentTestRun, line *wire.LogLine) {
 	tags := map[string]string{
 		manifest.TagOwner:      line.KeyOwner,
 		manifest.TagCostCenter: cmp.Or(c.project(tr.team).CostCenter, c.tenant(tr.team).CostCenter),
@@ -188,7 +188,7 @@ func (c *Checker) checkUsageWasBilled(ctx context.Context, tr *environmentTestRu
 			rejected += r.RefusedLimit
 		}
 		if served+rejected < 1+wantRejected {
-			return fmt.Errorf("%w: the ledger has %d served and %d rejected requests for the key", errNotRecorded, served, rejected)
+			return fmt.Errorf("%w: the ledger has %d served and %d rejected requests for the key", errRequestNotYetRecorded, served, rejected)
 		}
 		return nil
 	})

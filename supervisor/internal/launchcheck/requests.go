@@ -41,10 +41,10 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 		return
 	}
 
-	trials := make([]*environmentTestRun, len(envs))
+	testRuns := make([]*environmentTestRun, len(envs))
 	for i, e := range envs {
 		c.checkLimitsPresent(e)
-		trials[i] = &environmentTestRun{
+		testRuns[i] = &environmentTestRun{
 			environment: e,
 			account:     fmt.Sprintf("%s-%s-%s", launchCheckName, e.name, c.runID),
 			model:       c.chooseModel(e, envs),
@@ -52,40 +52,40 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 	}
 	c.checkKeys(t)
 
-	defer c.removeCredentials(ctx, t, trials)
-	if err := c.createCredentials(ctx, t, trials, 1); err != nil {
+	defer c.removeCredentials(ctx, t, testRuns)
+	if err := c.createCredentials(ctx, t, testRuns, 1); err != nil {
 		c.addFinding(t, "", "prepare", Failed, err.Error())
 		return
 	}
-	c.checkOwnerRequired(ctx, t)
-	for _, tr := range trials {
-		c.checkTagsRequired(ctx, tr)
+	c.checkServiceAccountOwnerRequired(ctx, t)
+	for _, tr := range testRuns {
+		c.checkCostAttributionTagsRequired(ctx, tr)
 	}
-	if len(trials) > 1 {
-		c.checkProdModelForbidden(ctx, trials[0], trials[1])
+	if len(testRuns) > 1 {
+		c.checkTestKeyCannotUseProdModel(ctx, testRuns[0], testRuns[1])
 	}
-	for _, tr := range trials {
+	for _, tr := range testRuns {
 		c.checkFirstRequestServedAndSecondLimited(ctx, tr)
 	}
-	for _, tr := range trials {
+	for _, tr := range testRuns {
 		c.checkRevocation(ctx, tr)
 	}
-	for _, tr := range trials {
+	for _, tr := range testRuns {
 		c.checkLogRecord(ctx, tr)
 		c.checkUsageWasBilled(ctx, tr)
 	}
-	c.checkRequestIDsUnique(t, trials)
+	c.checkRequestIDsUnique(t, testRuns)
 }
 
 // createCredentials creates a temporary service account and API key for each environment under test. Each
 // account is limited to dailyRequests requests per day.
-func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*environmentTestRun, dailyRequests int64) error {
+func (c *Checker) createCredentials(ctx context.Context, t Team, testRuns []*environmentTestRun, dailyRequests int64) error {
 	owner := c.tenant(t).Owner
 	if me, err := c.cfg.Admin.Whoami(ctx); err == nil && manifest.ValidOwner(me.Email) {
 		owner = me.Email
 	}
 	var accounts []manifest.Object
-	for _, tr := range trials {
+	for _, tr := range testRuns {
 		accounts = append(accounts, manifest.Object{
 			Ref: accountRef(t, tr.account),
 			Spec: &manifest.ServiceAccount{
@@ -97,7 +97,7 @@ func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*envir
 		return err
 	}
 
-	for _, tr := range trials {
+	for _, tr := range testRuns {
 		key, err := c.cfg.Admin.CreateKey(ctx, wire.CreateKey{
 			Tenant: t.Tenant, Project: t.Project, Env: tr.name, ServiceAccount: tr.account,
 			Label: "launch check " + c.runID, ExpiresAt: time.Now().Add(wire.TrialKeyLifetime).UTC(),
@@ -112,12 +112,12 @@ func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*envir
 
 // removeCredentials revokes the keys and deletes the service accounts of the environments under test, even if ctx
 // has been canceled. It revokes by account, which also covers a key whose creation was interrupted.
-func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*environmentTestRun) {
+func (c *Checker) removeCredentials(ctx context.Context, t Team, testRuns []*environmentTestRun) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
 	var problems []string
-	for _, tr := range trials {
+	for _, tr := range testRuns {
 		_, err := c.cfg.Admin.RevokeKeys(ctx, wire.RevokeKeys{Tenant: t.Tenant, Project: t.Project, ServiceAccount: tr.account})
 		if err != nil && !isNotFound(err) {
 			problems = append(problems, fmt.Sprintf("the keys of service account %s were not revoked: %v", tr.account, err))
@@ -156,8 +156,8 @@ func (c *Checker) sendChatCompletion(ctx context.Context, tr *environmentTestRun
 	return resp, true
 }
 
-// checkOwnerRequired verifies that the API rejects a service account without an owner.
-func (c *Checker) checkOwnerRequired(ctx context.Context, t Team) {
+// checkServiceAccountOwnerRequired verifies that the API rejects a service account without an owner.
+func (c *Checker) checkServiceAccountOwnerRequired(ctx context.Context, t Team) {
 	account := manifest.Object{Ref: accountRef(t, launchCheckName+"-no-owner-"+c.runID), Spec: &manifest.ServiceAccount{}}
 	_, err := c.cfg.Admin.Apply(ctx, wire.Apply{Objects: []manifest.Object{account}, DryRun: true})
 
@@ -172,9 +172,9 @@ func (c *Checker) checkOwnerRequired(ctx context.Context, t Team) {
 	c.addPassOrFailFinding(t, "", "required tags", "a service account without an owner is rejected", problem)
 }
 
-// checkTagsRequired verifies that a request without attribution tags (the feature and user headers) is rejected, if
+// checkCostAttributionTagsRequired verifies that a request without attribution tags (the feature and user headers) is rejected, if
 // the environment requires a tag that clients set.
-func (c *Checker) checkTagsRequired(ctx context.Context, tr *environmentTestRun) {
+func (c *Checker) checkCostAttributionTagsRequired(ctx context.Context, tr *environmentTestRun) {
 	const check = "required tags"
 	clientTags := slices.DeleteFunc(slices.Clone(tr.settings.RequiredTags), func(tag string) bool {
 		return tag != manifest.TagFeature && tag != manifest.TagUser
@@ -194,8 +194,8 @@ func (c *Checker) checkTagsRequired(ctx context.Context, tr *environmentTestRun)
 	c.addPassOrFailFinding(tr.team, tr.name, check, fmt.Sprintf("a request without %v is rejected", clientTags), problem)
 }
 
-// checkProdModelForbidden verifies that the test key cannot use a model that only prod may use.
-func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *environmentTestRun) {
+// checkTestKeyCannotUseProdModel verifies that the test key cannot use a model that only prod may use.
+func (c *Checker) checkTestKeyCannotUseProdModel(ctx context.Context, prod, test *environmentTestRun) {
 	const check = "models separated"
 	i := slices.IndexFunc(prod.allowedModels, func(m string) bool { return !slices.Contains(test.allowedModels, m) })
 	if i < 0 {
@@ -265,10 +265,10 @@ func (c *Checker) checkRevocation(ctx context.Context, tr *environmentTestRun) {
 }
 
 // checkRequestIDsUnique verifies that no two test requests, in any of the environments, got the same request ID.
-func (c *Checker) checkRequestIDsUnique(t Team, trials []*environmentTestRun) {
+func (c *Checker) checkRequestIDsUnique(t Team, testRuns []*environmentTestRun) {
 	envByID := map[bulkhead.RequestID]string{}
 	problem := ""
-	for _, tr := range trials {
+	for _, tr := range testRuns {
 		for _, id := range []bulkhead.RequestID{tr.servedResponse.RequestID, tr.rejectedResponse.RequestID} {
 			if env, seen := envByID[id]; seen && id != "" {
 				problem = fmt.Sprintf("request ID %s was used for requests in %s and %s", id, env, tr.name)

@@ -21,19 +21,19 @@ import (
 // Cluster applies commands directly to a state machine, without Raft. It implements admin.Cluster and
 // admin.DataPlane.
 type Cluster struct {
-	state   *state.State
-	signers map[bulkhead.TenantID]*receiptSigner // signers needs no lock, because only the test's goroutine uses it.
+	state          *state.State
+	receiptSigners map[bulkhead.TenantID]*receiptSigner // signers needs no lock, because only the test's goroutine uses it.
 
-	mu             sync.Mutex
-	logIndex       uint64
-	now            time.Time // timestamp of the next command
-	outageErr      error
-	proposeHook    func(command.Command) error
-	awaitedTenants []bulkhead.TenantID
+	mu                   sync.Mutex
+	logIndex             uint64
+	now                  time.Time // timestamp of the next command
+	outageErr            error
+	proposeHook          func(command.Command) error
+	tenantsPassedToAwait []bulkhead.TenantID
 }
 
 func newCluster() *Cluster {
-	return &Cluster{state: state.New(), now: time.Now(), signers: map[bulkhead.TenantID]*receiptSigner{}}
+	return &Cluster{state: state.New(), now: time.Now(), receiptSigners: map[bulkhead.TenantID]*receiptSigner{}}
 }
 
 // ProposeID implements admin.Cluster.
@@ -86,7 +86,7 @@ func (c *Cluster) Await(_ context.Context, id bulkhead.TenantID, rev uint64) err
 	if tenant, ok := c.state.View().Tenant(id); ok && tenant.Rev != rev {
 		return fmt.Errorf("waited for revision %d of %s, which is at %d", rev, id, tenant.Rev)
 	}
-	c.awaitedTenants = append(c.awaitedTenants, id)
+	c.tenantsPassedToAwait = append(c.tenantsPassedToAwait, id)
 	return nil
 }
 
@@ -94,8 +94,8 @@ func (c *Cluster) Await(_ context.Context, id bulkhead.TenantID, rev uint64) err
 func (c *Cluster) Awaited() []bulkhead.TenantID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	awaited := c.awaitedTenants
-	c.awaitedTenants = nil
+	awaited := c.tenantsPassedToAwait
+	c.tenantsPassedToAwait = nil
 	return awaited
 }
 
@@ -181,7 +181,7 @@ func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 func (f *Fixture) FailOver(t testing.TB, tenant bulkhead.TenantID) {
 	t.Helper()
 	previous := f.receiptSignerForTenant(t, tenant)
-	delete(f.Cluster.signers, tenant)
+	delete(f.Cluster.receiptSigners, tenant)
 	next := f.receiptSignerForTenant(t, tenant)
 	next.merkleTree, next.lastSeq = previous.merkleTree, previous.lastSeq
 }
@@ -190,7 +190,7 @@ func (f *Fixture) FailOver(t testing.TB, tenant bulkhead.TenantID) {
 // it with the cluster, as a starting worker does.
 func (f *Fixture) receiptSignerForTenant(t testing.TB, tenant bulkhead.TenantID) *receiptSigner {
 	t.Helper()
-	if signer, ok := f.Cluster.signers[tenant]; ok {
+	if signer, ok := f.Cluster.receiptSigners[tenant]; ok {
 		return signer
 	}
 
@@ -201,6 +201,6 @@ func (f *Fixture) receiptSignerForTenant(t testing.TB, tenant bulkhead.TenantID)
 	requireNoError(t, err)
 
 	signer := &receiptSigner{key: private, epoch: epoch.(bulkhead.Epoch)}
-	f.Cluster.signers[tenant] = signer
+	f.Cluster.receiptSigners[tenant] = signer
 	return signer
 }

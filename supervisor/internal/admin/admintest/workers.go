@@ -35,7 +35,7 @@ type Workers struct {
 	mu                    sync.Mutex
 	receiptsByTenant      map[bulkhead.TenantID][][]byte // receipts as JSON; the one at index i has sequence number i+1
 	simulateTruncatedLogs bool
-	unreleasedQueryCount  int
+	openQueryCount        int
 }
 
 func newWorkers() *Workers { return &Workers{receiptsByTenant: map[bulkhead.TenantID][][]byte{}} }
@@ -51,7 +51,7 @@ func (w *Workers) SetTruncate(truncate bool) {
 func (w *Workers) Leases() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.unreleasedQueryCount
+	return w.openQueryCount
 }
 
 func (w *Workers) appendToLog(tenant bulkhead.TenantID, line []byte) {
@@ -64,11 +64,11 @@ func (w *Workers) appendToLog(tenant bulkhead.TenantID, line []byte) {
 func (w *Workers) Query(_ context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.unreleasedQueryCount++
+	w.openQueryCount++
 	release := func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.unreleasedQueryCount--
+		w.openQueryCount--
 	}
 	return &http.Client{Transport: workerTransport{workers: w, tenant: tenant}}, release, nil
 }

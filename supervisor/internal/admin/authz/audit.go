@@ -31,8 +31,8 @@ const (
 var errAuditUnavailable = problem.New(http.StatusServiceUnavailable, bulkhead.CodeAuditUnavailable,
 	"the audit log cannot be written, so nothing was done; try again")
 
-// logDestination is an audit log to which a request is recorded.
-type logDestination struct {
+// auditLogDestination is an audit log to which a request is recorded.
+type auditLogDestination struct {
 	name   string
 	tenant bulkhead.TenantID // tenant is the tenant ID that is written into the events for this log, if any.
 }
@@ -40,14 +40,14 @@ type logDestination struct {
 // skipsAudit reports whether the request leaves no audit event. Reads of the node or cluster status leave one only
 // if the client asks for it, and operations that need no role never do.
 func (r *request) skipsAudit() bool {
-	rule := r.caller.rule
+	rule := r.caller.accessRule
 	needsNoRole := rule.Public || rule.AnyAuthenticated
 	return rule.Unaudited && (needsNoRole || !r.caller.forceAudit)
 }
 
 // auditBeforeWrite records that a write is about to be executed. If it fails, the write must not run.
 func (r *request) auditBeforeWrite(ctx context.Context) error {
-	err := r.record(ctx, r.newEvent(audit.Intent, audit.Pending), r.resource.Before, r.resource.After)
+	err := r.recordAuditEvent(ctx, r.newEvent(audit.Intent, audit.Pending), r.resource.Before, r.resource.After)
 	if err != nil {
 		// The event may have been written to some of the audit logs. Follow it there with a failed outcome.
 		r.auditAfterWrite(ctx, errAuditUnavailable)
@@ -110,13 +110,13 @@ func (r *request) recordHandlerResult(ctx context.Context, handlerErr error) err
 // without the audit log.
 func (r *request) auditReadOrRejection(ctx context.Context, result audit.Result, responseErr error, after any) error {
 	event := withResponseStatus(r.newEvent(audit.Single, result), responseErr)
-	err := r.record(context.WithoutCancel(ctx), event, nil, after)
+	err := r.recordAuditEvent(context.WithoutCancel(ctx), event, nil, after)
 	if err == nil {
 		return nil
 	}
-	if r.caller.rule.Unaudited {
+	if r.caller.accessRule.Unaudited {
 		subject := zap.String("subject", r.caller.Principal.Subject)
-		r.guard.node.Log.Warn("serving "+r.caller.rule.Action+" without an audit record", subject, zap.Error(err))
+		r.guard.node.Log.Warn("serving "+r.caller.accessRule.Action+" without an audit record", subject, zap.Error(err))
 		return nil
 	}
 	return r.reportAuditFailure(ctx, err)
@@ -126,15 +126,15 @@ func (r *request) auditReadOrRejection(ctx context.Context, result audit.Result,
 // counts a failure, because the write cannot be undone.
 func (r *request) auditAfterWrite(ctx context.Context, responseErr error) {
 	event := withResponseStatus(r.newEvent(audit.Outcome, auditResult(responseErr)), responseErr)
-	if err := r.record(context.WithoutCancel(ctx), event, nil, r.caller.newValueForAuditEvent); err != nil {
+	if err := r.recordAuditEvent(context.WithoutCancel(ctx), event, nil, r.caller.newValueForAuditEvent); err != nil {
 		r.guard.failedOutcomeAuditCounter.Inc()
-		r.guard.node.Log.Error("record the outcome of "+r.caller.rule.Action, zap.String("request", event.Request), zap.Error(err))
+		r.guard.node.Log.Error("record the outcome of "+r.caller.accessRule.Action, zap.String("request", event.Request), zap.Error(err))
 	}
 }
 
 // reportAuditFailure logs that the request could not be recorded, and returns the 503 error for the client.
 func (r *request) reportAuditFailure(ctx context.Context, cause error) error {
-	r.guard.node.Log.Error("record "+r.caller.rule.Action, zap.String("request", string(r.caller.requestID)), zap.Error(cause))
+	r.guard.node.Log.Error("record "+r.caller.accessRule.Action, zap.String("request", string(r.caller.requestID)), zap.Error(cause))
 
 	err := errAuditUnavailable
 	if diagnosis := r.guard.node.NoLeaderMessage(context.WithoutCancel(ctx)); diagnosis != "" {
@@ -153,8 +153,8 @@ func (r *request) newEvent(phase audit.Phase, result audit.Result) audit.Event {
 		Issuer:  truncate(principal.Issuer),
 		Role:    r.allowingRole,
 	}
-	if r.grantID != "" {
-		actor.Role = "grantee " + r.grantID
+	if r.accessGrantID != "" {
+		actor.Role = "grantee " + r.accessGrantID
 	}
 	if r.caller.address.IsValid() {
 		actor.Address = r.caller.address.String()
@@ -166,7 +166,7 @@ func (r *request) newEvent(phase audit.Phase, result audit.Result) audit.Event {
 		Node:    r.guard.node.ID,
 		Phase:   phase,
 		Actor:   actor,
-		Action:  r.caller.rule.Action,
+		Action:  r.caller.accessRule.Action,
 		Object:  truncate(r.resource.Object),
 		Reason:  truncate(r.caller.Reason),
 		Result:  result,
@@ -195,8 +195,8 @@ func auditResult(err error) audit.Result {
 	}
 }
 
-// record writes event to every audit log that the request concerns. It returns the first error.
-func (r *request) record(ctx context.Context, event audit.Event, before, after any) error {
+// recordAuditEvent writes event to every audit log that the request concerns. It returns the first error.
+func (r *request) recordAuditEvent(ctx context.Context, event audit.Event, before, after any) error {
 	if r.auditLogs == nil {
 		r.auditLogs = r.selectAuditLogs()
 	}
@@ -204,7 +204,7 @@ func (r *request) record(ctx context.Context, event audit.Event, before, after a
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentAuditWrites)
 	for _, log := range r.auditLogs {
-		logEvent := r.eventForLog(log, event, before, after)
+		logEvent := r.eventForAuditLog(log, event, before, after)
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, auditCommitTimeout)
 			defer cancel()
@@ -214,9 +214,9 @@ func (r *request) record(ctx context.Context, event audit.Event, before, after a
 	return group.Wait()
 }
 
-// eventForLog returns event with its object and its before and after values filled in, limited to the details
+// eventForAuditLog returns event with its object and its before and after values filled in, limited to the details
 // that the readers of the given audit log may see.
-func (r *request) eventForLog(log logDestination, event audit.Event, before, after any) audit.Event {
+func (r *request) eventForAuditLog(log auditLogDestination, event audit.Event, before, after any) audit.Event {
 	if r.resource.ForTenant != nil && log.name != audit.Platform && event.Phase == audit.Intent {
 		before, after = r.resource.ForTenant(log.tenant)
 	}
@@ -224,21 +224,21 @@ func (r *request) eventForLog(log logDestination, event audit.Event, before, aft
 	event.Before = encodeAuditDetail(before)
 	event.After = encodeAuditDetail(after)
 	if r.resource.Changed != nil {
-		event.Object = joinRefs(r.resource.Changed, log)
+		event.Object = formatRefsForAuditLog(r.resource.Changed, log)
 	}
 	return event
 }
 
 // selectAuditLogs returns the audit logs that record the request. A request for a tenant that never
 // existed goes to the platform's log, so that a made-up name cannot create a log.
-func (r *request) selectAuditLogs() []logDestination {
-	var logs []logDestination
+func (r *request) selectAuditLogs() []auditLogDestination {
+	var logs []auditLogDestination
 	needsPlatformLog := r.resource.Platform || len(r.resource.Tenants) == 0
 	view := r.guard.node.View()
 	for _, tenant := range slices.Compact(slices.Sorted(slices.Values(r.resource.Tenants))) {
-		isBeingCreated := r.admitted && slices.Contains(r.resource.NewTenants, tenant)
+		isBeingCreated := r.isAuthorized && slices.Contains(r.resource.NewTenants, tenant)
 		if isBeingCreated || HasAuditLog(view, tenant) {
-			logs = append(logs, logDestination{name: audit.TenantLog(tenant), tenant: tenant})
+			logs = append(logs, auditLogDestination{name: audit.TenantLog(tenant), tenant: tenant})
 		} else {
 			needsPlatformLog = true
 		}
@@ -247,7 +247,7 @@ func (r *request) selectAuditLogs() []logDestination {
 		return logs
 	}
 
-	platform := logDestination{name: audit.Platform}
+	platform := auditLogDestination{name: audit.Platform}
 	if len(r.resource.Tenants) == 1 {
 		platform.tenant = bulkhead.TenantID(truncate(string(r.resource.Tenants[0])))
 	}
@@ -272,8 +272,8 @@ func OwningTenant(ref manifest.Ref) bulkhead.TenantID {
 	return ref.Tenant
 }
 
-// joinRefs lists the refs that the readers of log may see, as many as fit into an audit event.
-func joinRefs(refs []manifest.Ref, log logDestination) string {
+// formatRefsForAuditLog lists the refs that the readers of log may see, as many as fit into an audit event.
+func formatRefsForAuditLog(refs []manifest.Ref, log auditLogDestination) string {
 	const ellipsis = ", ..."
 	var text string
 	for _, ref := range refs {

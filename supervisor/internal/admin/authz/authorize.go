@@ -24,13 +24,13 @@ type request struct {
 	resource Resource
 	isWrite  bool
 
-	admitted     bool
+	isAuthorized bool
 	allowingRole string // the role that allowed the request
-	// grantID identifies the time-limited access grant that allowed the request, if none of the caller's roles did.
-	grantID string
+	// accessGrantID identifies the time-limited access grant that allowed the request, if none of the caller's roles did.
+	accessGrantID string
 	// auditLogs lists the logs that record the request. It is computed once, so that the events before and after
 	// a write go to the same logs.
-	auditLogs []logDestination
+	auditLogs []auditLogDestination
 }
 
 // authorizeAndAuditStart authorizes the request and, for a write, records in the audit log that it is about to run. describeErr
@@ -40,8 +40,8 @@ func (r *request) authorizeAndAuditStart(ctx context.Context, describeErr error)
 		return r.recordRejection(ctx, err)
 	}
 
-	r.admitted = true
-	if r.isWrite && !r.caller.rule.Unaudited {
+	r.isAuthorized = true
+	if r.isWrite && !r.caller.accessRule.Unaudited {
 		return r.auditBeforeWrite(ctx)
 	}
 	return nil
@@ -71,19 +71,19 @@ func (r *request) rejectionError(describeErr error) error {
 // authorize returns an error unless a role or a grant allows the request and any required reason was
 // given. It stores the role or grant for the audit events.
 func (r *request) authorize() error {
-	rule := r.caller.rule
+	rule := r.caller.accessRule
 	resource := access.Resource{Tenants: r.resource.Tenants, Env: r.resource.Env, Owner: r.resource.Owner}
 	verdict, role := rule.Decide(r.caller.Principal, resource)
 	r.allowingRole = string(role)
 
 	if verdict != access.Allow && rule.Grantable {
-		r.grantID = r.findGrant()
-		if r.grantID != "" {
+		r.accessGrantID = r.findLogAccessGrant()
+		if r.accessGrantID != "" {
 			verdict = access.Allow
 		}
 	}
 
-	needsReason := rule.RequiresReason || r.grantID != ""
+	needsReason := rule.RequiresReason || r.accessGrantID != ""
 	switch {
 	case verdict == access.Hide:
 		return r.notFound()
@@ -96,9 +96,9 @@ func (r *request) authorize() error {
 	return nil
 }
 
-// findGrant returns the ID of an unexpired grant that lets the caller read the request log of the
+// findLogAccessGrant returns the ID of an unexpired grant that lets the caller read the request log of the
 // resource's tenant, or "". A request for all environments needs a grant for all environments.
-func (r *request) findGrant() string {
+func (r *request) findLogAccessGrant() string {
 	grantee := r.caller.Principal.Name()
 	if grantee == "" || len(r.resource.Tenants) != 1 {
 		return ""

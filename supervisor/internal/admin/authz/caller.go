@@ -32,10 +32,10 @@ type Caller struct {
 	// BearerToken is the credential of the request. It must never be logged or recorded.
 	BearerToken string
 
-	guard     *Guard
-	rule      access.Rule // which roles may perform the requested operation
-	address   netip.Addr
-	requestID bulkhead.RequestID
+	guard      *Guard
+	accessRule access.Rule // which roles may perform the requested operation
+	address    netip.Addr
+	requestID  bulkhead.RequestID
 	// forceAudit records even a read of the node or cluster status, which is normally not audited. The header
 	// wire.HeaderRecord sets it.
 	forceAudit            bool
@@ -70,20 +70,20 @@ func (c *Caller) CanSeeTenant(tenant bulkhead.TenantID) bool {
 
 // CanSeeRow is like CanSeeTenant for a row that also has an environment and an owner, such as a key.
 func (c *Caller) CanSeeRow(tenant bulkhead.TenantID, env, owner string) bool {
-	return c.rule.AllowsRow(c.Principal, tenant, env, owner)
+	return c.accessRule.AllowsRow(c.Principal, tenant, env, owner)
 }
 
 // VisibleTenants returns the tenants in which the caller may perform the requested operation, or
 // all = true if the caller may perform it everywhere.
 func (c *Caller) VisibleTenants() (tenants []bulkhead.TenantID, all bool) {
-	return c.rule.VisibleTenants(c.Principal)
+	return c.accessRule.VisibleTenants(c.Principal)
 }
 
 // CheckRole returns an error unless the caller has a role in each of the tenants that allows the
 // requested operation. A DescribeFunc calls it before checks whose errors could reveal information
 // about the tenants, and must return its error unchanged.
 func (c *Caller) CheckRole(tenants []bulkhead.TenantID) error {
-	verdict, _ := c.rule.Decide(c.Principal, access.Resource{Tenants: tenants})
+	verdict, _ := c.accessRule.Decide(c.Principal, access.Resource{Tenants: tenants})
 	switch verdict {
 	case access.Allow:
 		return nil
@@ -96,7 +96,7 @@ func (c *Caller) CheckRole(tenants []bulkhead.TenantID) error {
 
 // denialMessage explains that the caller's roles do not allow the operation, and which roles do.
 func (c *Caller) denialMessage() string {
-	message := "permission denied: " + c.rule.Action + " requires one of: " + c.rule.AllowedRoles()
+	message := "permission denied: " + c.accessRule.Action + " requires one of: " + c.accessRule.AllowedRoles()
 	if c.Principal.GroupsOmitted {
 		message += "; " + access.GroupsOmittedHint
 	}
@@ -150,7 +150,7 @@ func (g *Guard) Authenticate(w http.ResponseWriter, r *http.Request, pattern str
 		caller.Principal = principal
 	}
 
-	if !isValidReason(caller.Reason) {
+	if !isValidAuditReason(caller.Reason) {
 		problem.Write(w, http.StatusUnprocessableEntity, "the reason must be one line of at most 512 bytes of UTF-8")
 		return nil, false
 	}
@@ -210,7 +210,7 @@ func peerAddress(r *http.Request) netip.Addr {
 	return addrPort.Addr().Unmap()
 }
 
-// isValidReason reports whether reason is a single line that fits into an audit event.
-func isValidReason(reason string) bool {
+// isValidAuditReason reports whether reason is a single line that fits into an audit event.
+func isValidAuditReason(reason string) bool {
 	return len(reason) <= audit.MaxText && utf8.ValidString(reason) && !strings.ContainsFunc(reason, unicode.IsControl)
 }

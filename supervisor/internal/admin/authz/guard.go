@@ -70,9 +70,9 @@ type Guard struct {
 	cfg  Config
 	node Node
 
-	publicPatterns            map[string]bool // ServeMux patterns of the operations that need no credential
-	operationsWithoutRule     []string        // IDs of the operations that have no rule in package access
-	failedOutcomeAuditCounter prometheus.Counter
+	publicPatterns              map[string]bool // ServeMux patterns of the operations that need no credential
+	operationsWithoutAccessRule []string        // IDs of the operations that have no rule in package access
+	failedOutcomeAuditCounter   prometheus.Counter
 }
 
 // NewGuard returns a Guard without operations. It fails if a required field of cfg is missing.
@@ -94,8 +94,8 @@ func NewGuard(cfg Config, node Node) (*Guard, error) {
 // CheckRules returns an error if an operation was passed to Register that has no rule in package
 // access. Such an operation is not served.
 func (g *Guard) CheckRules() error {
-	if len(g.operationsWithoutRule) > 0 {
-		return fmt.Errorf("package access has no rule for %s", strings.Join(g.operationsWithoutRule, ", "))
+	if len(g.operationsWithoutAccessRule) > 0 {
+		return fmt.Errorf("package access has no rule for %s", strings.Join(g.operationsWithoutAccessRule, ", "))
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ type DescribeFunc[I any] func(ctx context.Context, in *I) (Resource, error)
 func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe DescribeFunc[I], handle func(context.Context, *I) (*O, error)) {
 	rule, ok := access.Find(op.OperationID)
 	if !ok {
-		g.operationsWithoutRule = append(g.operationsWithoutRule, op.OperationID)
+		g.operationsWithoutAccessRule = append(g.operationsWithoutAccessRule, op.OperationID)
 		return
 	}
 	if rule.Public {
@@ -121,7 +121,7 @@ func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe Desc
 		op.Security = []map[string][]string{{}}
 	}
 	if !rule.Unaudited {
-		op.Parameters = append(op.Parameters, reasonParameter(rule.RequiresReason))
+		op.Parameters = append(op.Parameters, auditReasonHeaderParam(rule.RequiresReason))
 	}
 
 	huma.Register(api, op, func(ctx context.Context, in *I) (*O, error) {
@@ -131,7 +131,7 @@ func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe Desc
 			g.node.Log.DPanic("internal error: an unauthenticated request reached " + rule.Action)
 			return nil, problem.New(http.StatusUnauthorized, bulkhead.CodeUnauthenticated, tokenRequiredMessage)
 		}
-		caller.rule = rule
+		caller.accessRule = rule
 
 		resource, err := describe(ctx, in)
 		req := &request{guard: g, caller: caller, resource: resource, isWrite: op.Method != http.MethodGet}
@@ -147,8 +147,8 @@ func Register[I, O any](g *Guard, api huma.API, op huma.Operation, describe Desc
 	})
 }
 
-// reasonParameter returns the OpenAPI description of the header wire.HeaderReason.
-func reasonParameter(required bool) *huma.Param {
+// auditReasonHeaderParam returns the OpenAPI description of the header wire.HeaderReason.
+func auditReasonHeaderParam(required bool) *huma.Param {
 	return &huma.Param{
 		Name:        wire.HeaderReason,
 		In:          "header",

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// probeTimeout limits the readiness probe. A frozen node accepts connections but never
+	// readinessProbeTimeout limits the readiness probe. A frozen node accepts connections but never
 	// responds; without the probe, each such node would cost the full timeout of a request.
-	probeTimeout = 2 * time.Second
+	readinessProbeTimeout = 2 * time.Second
 
 	// unresponsiveNodeResponseTimeout is how long a node whose probe timed out has to start its response.
 	unresponsiveNodeResponseTimeout = 10 * time.Second
@@ -125,7 +125,7 @@ func (c *Client) candidateAddrs(ctx context.Context) iter.Seq2[string, bool] {
 // isReady probes whether the node at addr can serve requests, without sending the token. It returns
 // an error if the node does not respond.
 func (c *Client) isReady(ctx context.Context, addr string) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readinessProbeTimeout)
 	defer cancel()
 
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, addr+"/readyz", nil)

@@ -150,7 +150,7 @@ func TestQueryStringOmitsZeroValuesUnlessServerDefaultIsNonZero(t *testing.T) {
 	}
 }
 
-func TestCraftedObjectNameCannotReachAnotherOperation(t *testing.T) {
+func TestPathTraversalInObjectNameCannotReachAnotherEndpoint(t *testing.T) {
 	var paths []string
 	api := newClient(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		paths = append(paths, r.URL.EscapedPath())

@@ -17,8 +17,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// maxProblemBytes limits the size of an error response.
-const maxProblemBytes = 4 << 20
+// maxErrorResponseBytes limits the size of an error response.
+const maxErrorResponseBytes = 4 << 20
 
 // Problem is an error response of the API (RFC 9457).
 type Problem struct {
@@ -32,8 +32,8 @@ type Problem struct {
 	// address is not an admin port.
 	Unrecognized bool `json:"-"`
 
-	nodeAddr         string
-	settingNameHints Hints
+	nodeAddr                  string
+	flagNamesForErrorMessages Hints
 }
 
 // ProblemField describes one invalid field of a request.
@@ -44,8 +44,8 @@ type ProblemField struct {
 
 // readProblem converts an error response into a *Problem.
 func (c *Client) readProblem(resp *http.Response, addr string) error {
-	p := &Problem{nodeAddr: addr, settingNameHints: c.cfg.Hints}
-	raw, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes)) // A truncated body is handled below.
+	p := &Problem{nodeAddr: addr, flagNamesForErrorMessages: c.cfg.Hints}
+	raw, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorResponseBytes)) // A truncated body is handled below.
 	err := json.Unmarshal(raw, p)
 
 	isEmpty := p.Detail == "" && len(p.Errors) == 0
@@ -69,10 +69,10 @@ func (c *Client) readProblem(resp *http.Response, addr string) error {
 // Error returns the detail, followed by one line for each invalid field.
 func (p *Problem) Error() string {
 	if p.Status == http.StatusUnauthorized && !p.Unrecognized {
-		return fmt.Sprintf("%s refused the admin token (see %s)", p.nodeAddr, p.settingNameHints.Token)
+		return fmt.Sprintf("%s refused the admin token (see %s)", p.nodeAddr, p.flagNamesForErrorMessages.Token)
 	}
 	if p.Code == string(bulkhead.CodeReasonRequired) {
-		return p.nodeAddr + ": give a reason with " + p.settingNameHints.Reason + "; it is recorded in the audit log"
+		return p.nodeAddr + ": give a reason with " + p.flagNamesForErrorMessages.Reason + "; it is recorded in the audit log"
 	}
 
 	lines := []string{p.nodeAddr + ": " + cmp.Or(p.Detail, p.Title)}

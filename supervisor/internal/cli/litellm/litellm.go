@@ -57,26 +57,26 @@ type conversion struct {
 	outputSettings Target
 	config         map[string]any
 	providers      map[string]*manifest.Provider // by name
-	// addressAndKeyByProviderName maps the name of each generated provider to its address and API key, so that equal
+	// endpointAndAPIKeyByProviderName maps the name of each generated provider to its address and API key, so that equal
 	// providers are merged. It also holds the PROJECT/ACCOUNT names that are already taken.
-	addressAndKeyByProviderName map[string]string
-	routes                      map[string]*manifest.Route
-	prices                      map[string][]manifest.Price // by provider and model
-	migrationNotes              map[string]bool
-	objects                     []manifest.Object
+	endpointAndAPIKeyByProviderName map[string]string
+	routes                          map[string]*manifest.Route
+	prices                          map[string][]manifest.Price // by provider and model
+	migrationNotes                  map[string]bool
+	objects                         []manifest.Object
 }
 
 // Convert converts a LiteLLM proxy's configuration to Bulkhead manifests and to requests that import its API keys.
 func Convert(s Source, to Target) Result {
 	config := asMap(s.Config)
 	c := &conversion{
-		outputSettings:              to,
-		config:                      config,
-		providers:                   map[string]*manifest.Provider{},
-		addressAndKeyByProviderName: map[string]string{},
-		routes:                      map[string]*manifest.Route{},
-		prices:                      map[string][]manifest.Price{},
-		migrationNotes:              map[string]bool{},
+		outputSettings:                  to,
+		config:                          config,
+		providers:                       map[string]*manifest.Provider{},
+		endpointAndAPIKeyByProviderName: map[string]string{},
+		routes:                          map[string]*manifest.Route{},
+		prices:                          map[string][]manifest.Price{},
+		migrationNotes:                  map[string]bool{},
 	}
 	for _, m := range asList(config["model_list"]) {
 		c.addDeployment(asMap(m))

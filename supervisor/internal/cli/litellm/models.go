@@ -30,7 +30,7 @@ func (c *conversion) addDeployment(m map[string]any) {
 		}
 		prefix = cmp.Or(prefix, "openai")
 	}
-	vendor, ok := presetsByModelPrefix[prefix]
+	vendor, ok := providerPresetsByModelPrefix[prefix]
 	p, problem := providerSpec(vendor.preset, params)
 	switch mode := asString(info["mode"]); {
 	case asString(params[missingEnvVarMapKey]) != "":
@@ -39,7 +39,7 @@ func (c *conversion) addDeployment(m map[string]any) {
 		problem = "no upstream model is given"
 	case !ok || (prefix == "vertex_ai" && strings.HasPrefix(id, "claude")):
 		problem = "no adapter supports " + model
-	case !slices.Contains(supportedModes, mode):
+	case !slices.Contains(supportedModelModes, mode):
 		problem = "there is no endpoint for " + mode
 	case !bulkhead.ValidModel(name):
 		problem = "the name is not a valid model name"
@@ -151,11 +151,11 @@ func (c *conversion) addProvider(p manifest.Provider, env string, params map[str
 		stem = slug(u.Hostname(), stem)
 	}
 	name := stem
-	for n := 2; c.addressAndKeyByProviderName[name] != "" && c.addressAndKeyByProviderName[name] != id; n++ {
+	for n := 2; c.endpointAndAPIKeyByProviderName[name] != "" && c.endpointAndAPIKeyByProviderName[name] != id; n++ {
 		name = fmt.Sprintf("%s-%d", stem, n)
 	}
-	if c.addressAndKeyByProviderName[name] == "" {
-		c.addressAndKeyByProviderName[name], c.providers[name] = id, &p
+	if c.endpointAndAPIKeyByProviderName[name] == "" {
+		c.endpointAndAPIKeyByProviderName[name], c.providers[name] = id, &p
 		variable, named := strings.CutPrefix(key, "os.environ/")
 		if key == "" && !p.AllowPrivate {
 			variable = env

@@ -47,8 +47,8 @@ func (e *UnknownPriceError) Error() string { return e.Field + " " + e.Reason }
 
 // priceCondition selects the requests that a price applies to.
 type priceCondition struct {
-	tier        string
-	aboveTokens int64 // threshold for the prompt size, in tokens
+	serviceTier       string
+	abovePromptTokens int64 // threshold for the prompt size, in tokens
 }
 
 // priceTable holds the unit prices of one model, by condition and usage class.
@@ -78,9 +78,9 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 		if !ok || amount.Sign() < 0 || !new(big.Rat).Mul(amount, big.NewRat(1e12, 1)).IsInt() {
 			return nil, &UnknownPriceError{name, fmt.Sprintf("is %.40v, which is not a whole number of pico-units (1e-12)", v)}
 		}
-		t := priceCondition{tier: strings.Replace(part[3], "batches", "batch", 1)}
+		t := priceCondition{serviceTier: strings.Replace(part[3], "batches", "batch", 1)}
 		thousands, _ := strconv.ParseInt(part[2], 10, 32) // The pattern matches only digits.
-		t.aboveTokens = thousands * 1000
+		t.abovePromptTokens = thousands * 1000
 		if s[t] == nil {
 			s[t] = map[string]*big.Rat{}
 		}
@@ -101,11 +101,11 @@ func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big
 	if highest != nil {
 		return highest
 	}
-	if i := slices.Index(lengths, t.aboveTokens); i > 0 {
-		highest = s.lookup(priceCondition{t.tier, lengths[i-1]}, class, lengths)
+	if i := slices.Index(lengths, t.abovePromptTokens); i > 0 {
+		highest = s.lookup(priceCondition{t.serviceTier, lengths[i-1]}, class, lengths)
 	}
-	if t.tier != "" {
-		if usual := s.lookup(priceCondition{"", t.aboveTokens}, class, lengths); highest == nil ||
+	if t.serviceTier != "" {
+		if usual := s.lookup(priceCondition{"", t.abovePromptTokens}, class, lengths); highest == nil ||
 			(usual != nil && usual.Cmp(highest) > 0) {
 			highest = usual
 		}
@@ -117,7 +117,7 @@ func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big
 func (s priceTable) prices(provider, model string) (out []manifest.Price, err error) {
 	tiers, lengths := map[string]bool{"": true}, map[int64]bool{0: true}
 	for t := range s {
-		tiers[t.tier], lengths[t.aboveTokens] = true, true
+		tiers[t.serviceTier], lengths[t.abovePromptTokens] = true, true
 	}
 	above := slices.Sorted(maps.Keys(lengths))
 	for _, tier := range slices.Sorted(maps.Keys(tiers)) {

@@ -36,7 +36,7 @@ const sampleModelJSON = `{"litellm_provider": "openai", "mode": "chat", "max_tok
 
 // If LiteLLM has a price for a service tier and one for long prompts, but none for both together, the higher of the
 // two applies. A field that might be a price is never ignored.
-func TestPricesCoverTiersAndRejectUnknownFields(t *testing.T) {
+func TestPriceConversionHandlesServiceTiersAndRejectsUnknownPriceFields(t *testing.T) {
 	read := func(text string) ([]manifest.Price, error) {
 		var described map[string]any
 		if err := json.Unmarshal([]byte(text), &described); err != nil {

@@ -1,8 +1,8 @@
 package litellm
 
-// presetsByModelPrefix maps LiteLLM's model prefixes to a provider preset, and to the environment variable from which
+// providerPresetsByModelPrefix maps LiteLLM's model prefixes to a provider preset, and to the environment variable from which
 // LiteLLM reads the key by default.
-var presetsByModelPrefix = map[string]struct{ preset, env string }{
+var providerPresetsByModelPrefix = map[string]struct{ preset, env string }{
 	"anthropic":    {"anthropic", "ANTHROPIC_API_KEY"},
 	"azure":        {"azure", "AZURE_API_KEY"},
 	"bedrock":      {"bedrock", "AWS_BEARER_TOKEN_BEDROCK"},
@@ -31,8 +31,8 @@ var presetsByModelPrefix = map[string]struct{ preset, env string }{
 	"xai":          {"xai", "XAI_API_KEY"},
 }
 
-// supportedModes lists the model modes for which Bulkhead has an endpoint. The empty mode means chat.
-var supportedModes = []string{"", "chat", "completion", "embedding", "responses", "image_generation",
+// supportedModelModes lists the model modes for which Bulkhead has an endpoint. The empty mode means chat.
+var supportedModelModes = []string{"", "chat", "completion", "embedding", "responses", "image_generation",
 	"image_edit", "audio_speech", "audio_transcription", "moderation", "rerank"}
 
 // The fields of a deployment's litellm_params. A field in none of these lists is never copied, because it

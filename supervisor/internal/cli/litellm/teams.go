@@ -130,10 +130,10 @@ func mergeSharedBudget(v any) map[string]any {
 // nil if the key has expired or its restrictions cannot be expressed. allowed lists the project's models.
 func (c *conversion) addKey(k map[string]any, project string, allowed []string) []wire.CreateKey {
 	name := slug(asString(k["key_alias"]), fmt.Sprintf("key-%.8s", asString(k["token"])))
-	if id := project + "/" + name; c.addressAndKeyByProviderName[id] != "" {
+	if id := project + "/" + name; c.endpointAndAPIKeyByProviderName[id] != "" {
 		name = fmt.Sprintf("%s-%.8s", name, asString(k["token"]))
 	} else {
-		c.addressAndKeyByProviderName[id] = name
+		c.endpointAndAPIKeyByProviderName[id] = name
 	}
 	subject := "key " + name
 	end, err := time.Parse(time.RFC3339, asString(k["expires"]))
