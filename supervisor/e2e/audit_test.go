@@ -35,9 +35,9 @@ func (n *node) auditLog(filter ...string) (out []auditRecord) {
 	return out
 }
 
-// The tenant's audit log records each change with its old value, new value and reason, first as an
-// intent and then as an outcome. It also records failures, and contains no secret. An export can
-// be verified with the public key alone.
+// The tenant's audit log records each change with its old value, new value and reason, once before
+// the change is made and once afterwards with its outcome. It also records failures, and contains no secret. An
+// export can be verified with the public key alone.
 func TestAuditLogRecordsChangesFailuresAndReads(t *testing.T) {
 	t.Parallel()
 	n, upstream := startServer(t, ""), startUpstream(t)
@@ -307,7 +307,7 @@ func TestEditedAuditLogIsDetected(t *testing.T) {
 		writeFile(t, file, string(pristine))
 	}
 	n.start()
-	n.mustRun("", "audit", "verify") // The original file verifies again.
+	n.mustRun("", "audit", "verify") // With the original file restored, the audit log verifies again.
 }
 
 // A node replaces a tampered audit log file with another node's copy, and records the repair in the audit log.

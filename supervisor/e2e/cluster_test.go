@@ -94,8 +94,8 @@ func (tr *traffic) waitForServed(t testing.TB, count int) {
 	testbed.Eventually(t, fmt.Sprintf("%d served requests", count), func() bool { return tr.servedCount() >= count })
 }
 
-// checkRequestsLoggedAndBilledOnce checks that every request that tr saw succeed is in the tenant's log exactly
-// once, and that the usage report counts as many requests as the log.
+// checkRequestsLoggedAndBilledOnce checks that every request that succeeded for the background clients in tr is in
+// the tenant's log exactly once, and that the usage report counts as many requests as the log.
 func (c *cluster) checkRequestsLoggedAndBilledOnce(tenant string, tr *traffic) {
 	c.t.Helper()
 	n := c.runningNode()
@@ -164,7 +164,7 @@ func TestLimitIsExactAcrossNodesAndFailover(t *testing.T) {
 		return nil
 	})
 	tr.stop()
-	served := len(tr.servedIDs) + 1 // Includes the first request.
+	served := len(tr.servedIDs) + 1 // The 1 is the request that was sent before the background clients started.
 	if served > 60 || served+len(tr.unknownOutcomeIDs) < 60 {
 		t.Errorf("%d served and %d unknown, the limit is 60", served, len(tr.unknownOutcomeIDs))
 	}
@@ -266,7 +266,8 @@ func TestReplacementNodeRestoresFaultTolerance(t *testing.T) {
 	c.checkRequestsLoggedAndBilledOnce("bank", tr)
 }
 
-// journalSegmentCount returns the number of journal segment files on the node.
+// journalSegmentCount returns the number of files (segments) on the node that make up journals, the tenants'
+// write-ahead logs of requests.
 func (n *node) journalSegmentCount() int {
 	found, _ := filepath.Glob(filepath.Join(n.DataDir, "tenants", "*", "data", "journal", "*.seg"))
 	return len(found)

@@ -23,11 +23,14 @@ const monitoringDir = "../../configs/monitoring/"
 // metricsAbsentOnHealthyNode maps the metrics that a healthy test node does not export to the source file
 // that defines each.
 var metricsAbsentOnHealthyNode = map[string]string{
-	"usage_cardinality_limit_reached": "../internal/node/daemon/metrics.go",      // needs a hostile worker
-	"tls_not_after_seconds":           "../internal/node/daemon/certificate.go",  // needs a certificate
-	"alert_delivery_failing_seconds":  "../internal/billing/alerting/monitor.go", // needs an undelivered alert
-	"invoice_off_percent":             "../internal/cli/reconcile.go",            // written to a file for the node exporter
-	"invoice_compared_seconds":        "../internal/cli/reconcile.go",
+	// Appears only if a worker is compromised.
+	"usage_cardinality_limit_reached": "../internal/node/daemon/metrics.go",
+	// Appears only with a TLS certificate.
+	"tls_not_after_seconds": "../internal/node/daemon/certificate.go",
+	// Appears only if an alert is undelivered.
+	"alert_delivery_failing_seconds": "../internal/billing/alerting/monitor.go",
+	"invoice_off_percent":            "../internal/cli/reconcile.go", // written to a file for the node exporter
+	"invoice_compared_seconds":       "../internal/cli/reconcile.go",
 }
 
 func fileText(t testing.TB, file string) string {

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The events that `dev --demo` narrates really happen, and `top` shows them in a pipe and on a
-// terminal.
+// The events that `bulkhead dev --demo` announces really happen. The live dashboard `bulkhead top` shows them,
+// both in a pipe and on a terminal.
 func TestTopCommandShowsTheEventsOfDemoMode(t *testing.T) {
 	longParallelTest(t)
 	if now := time.Now().UTC(); now.Add(5*testbed.Timeout).Day() != now.Day() {

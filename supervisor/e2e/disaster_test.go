@@ -106,7 +106,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 		}
 		return nil
 	})
-	// The ledger catches up without any request to the tenant.
+	// The restored billing ledger regains the usage since the snapshot, although no client sends a request.
 	after := c.nodes[2].waitForUsage("bank", row.Requests)
 	if after != row {
 		t.Errorf("usage after the restore is %+v, before it was %+v", after, row)
@@ -201,7 +201,8 @@ func (n *node) tryChat(key testbed.APIKey) error {
 	return nil
 }
 
-// waitUntilReplicated waits until every tenant journal has enough copies and every node stores a copy.
+// waitUntilReplicated waits until every tenant's journal (its write-ahead log of requests) has enough copies and
+// every node stores a copy.
 func (c *cluster) waitUntilReplicated() {
 	c.t.Helper()
 	eventually(c.t, "all journals are replicated", func() error {

@@ -41,7 +41,8 @@ func TestDocumentedCommandsWork(t *testing.T) {
 			continue
 		}
 		ran++
-		if page == "README.md" { // A report waits only a second for the ledger, which a slow machine may miss.
+		// A usage report waits only a second for pending usage, which may be too short on a slow machine.
+		if page == "README.md" {
 			script += "for i in $(seq 60); do bin/bulkhead usage | grep -q ^acme && break; sleep 1; done; bin/bulkhead usage\n"
 		}
 		cmd := exec.Command("sh", "-c", script)

@@ -175,7 +175,8 @@ spec: {targets: [{provider: broken, model: m}, {provider: up, model: upstream-mo
 		}
 		return nil
 	})
-	// The status comes from the node's periodic report, which lags behind its metrics.
+	// The cluster status is built from reports that each node sends periodically, so it lags behind the node's
+	// metrics.
 	eventually(t, "the cluster status lists the targets in cooldown", func() error {
 		if out := n.mustRun("", "cluster", "status"); !strings.Contains(out, "bank/broken/m, bank/dead/m") {
 			return unexpectedResult(out, nil)

@@ -17,8 +17,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// An erasure resumes after a kill at any step. It destroys nothing before the owner has the export
-// or during a legal hold, and it ends with a single certificate.
+// The erasure of a tenant's data resumes after the node is killed at any step. It destroys nothing before the
+// tenant's owner has downloaded the data export or during a legal hold, and it ends with exactly one signed
+// certificate of erasure.
 func TestTenantErasureResumesAfterCrashes(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)

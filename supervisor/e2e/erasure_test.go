@@ -151,7 +151,8 @@ func (c *cluster) checkRestoreErasesAgain(snapshot string, key testbed.APIKey, f
 	}
 }
 
-// checkErasureCertificate checks that a certificate verifies offline, and that a modified one fails.
+// checkErasureCertificate checks that the signed certificate of a tenant's erasure verifies offline, and that a
+// modified one fails.
 func (n *node) checkErasureCertificate(end erasureResult) {
 	t := n.t
 	t.Helper()
@@ -218,7 +219,7 @@ func (c *cluster) valuesThatErasureMustRemove(key, backup string) map[string][]b
 		}
 		b, err := os.ReadFile(files[0])
 		requireNoError(t, err)
-		share := b[36:68] // Package shares documents the file format.
+		share := b[36:68] // These bytes are the secret; the Go package "shares" documents the file format.
 		out["key share"] = share
 		out["key share (base64)"] = []byte(base64.StdEncoding.EncodeToString(share))
 		out["key share (hex)"] = []byte(hex.EncodeToString(share))
@@ -242,7 +243,8 @@ func (c *cluster) valuesThatErasureMustRemove(key, backup string) map[string][]b
 	return out
 }
 
-// searchDataDirs describes every occurrence of a needle in the files of the nodes' data directories.
+// searchDataDirs describes every occurrence of one of the byte strings in needles in the files of the nodes' data
+// directories.
 func (c *cluster) searchDataDirs(needles map[string][]byte) (traces []string) {
 	c.t.Helper()
 	for _, n := range c.nodes {

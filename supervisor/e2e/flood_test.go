@@ -79,7 +79,7 @@ func (n *node) throttleClusterPort(rate int) {
 }
 
 // With 100 Mbit/s between the nodes, one tenant floods its worker on another node with 1 MiB bodies.
-// No node loses its lease, and no request of another tenant fails.
+// No node loses its lease (its time-limited right to serve tenants), and no request of another tenant fails.
 //
 // The test is not parallel, because CPU starvation would hide the effect of the slow link.
 func TestUploadFloodOnSlowLinkDoesNotDisruptNodesOrOtherTenants(t *testing.T) {
@@ -114,7 +114,7 @@ func TestUploadFloodOnSlowLinkDoesNotDisruptNodesOrOtherTenants(t *testing.T) {
 		unaffected[name] = startTraffic([]*node{entryNode}, 1, key.Key, chatBody("x"))
 	}
 	flood := startTraffic([]*node{entryNode}, 128, red.Key, chatBody(strings.Repeat("x", 1<<20)))
-	flood.waitForServed(t, 64) // 64 MiB take longer to cross the link than a lease lasts.
+	flood.waitForServed(t, 64) // 64 MiB take longer to cross the link than a node's lease on its tenants lasts.
 	for name, tr := range unaffected {
 		tr.stop()
 		if bad := tr.failures(); len(bad) > 0 {

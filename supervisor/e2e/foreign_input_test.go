@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// Requests for objects that the gateway does not serve get the same error, whether the ID belongs
-// to the caller, to another tenant or to no tenant. None of them reaches a provider.
+// Requests that name an API object by ID, on paths that the gateway does not serve, get the same error, whether
+// the ID belongs to the caller, to another tenant or to no tenant. None of them reaches a provider.
 func TestObjectIDsRevealNothingAboutOtherTenants(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)

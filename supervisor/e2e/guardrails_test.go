@@ -13,8 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// The platform's external check moderates a tenant's prompts, even though the tenant has a provider
-// of the same name. Logged requests can then be scored and searched by their text.
+// An external moderation service that the platform's administrator has configured checks a tenant's prompts, even
+// though the tenant has a provider of the same name. Logged requests can then be scored and searched by their
+// text.
 func TestPromptsAreModeratedAndLoggedRequestsCanBeScoredAndSearched(t *testing.T) {
 	t.Parallel()
 	const card = "4539148803436467"

@@ -61,7 +61,7 @@ func sharedDevNode(t testing.TB) (n *node, tenant string) {
 	sharedNode.once.Do(func() { sharedNode.node, sharedNode.err = startSharedNode() })
 	requireNoError(t, sharedNode.err)
 
-	view := *sharedNode.node // Each test has its own CLIEnv.
+	view := *sharedNode.node // Copy the node, so that each test can set its own environment variables for the CLI.
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("log of the shared node:\n%s", view.LogTail())

@@ -101,8 +101,8 @@ func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
 	}
 }
 
-// A tenant whose journal has reached its quota gets 503, because its requests cannot be recorded.
-// Another tenant has its own quota and is unaffected.
+// A tenant whose journal (its write-ahead log of requests) has reached its disk quota gets 503, because its
+// requests cannot be recorded. Another tenant has its own quota and is unaffected.
 func TestTenantAtItsJournalDiskQuotaGets503WhileOthersAreServed(t *testing.T) {
 	longParallelTest(t)
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)

@@ -78,7 +78,7 @@ func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	}
 	third.waitForUseOfRotatedKey(old.ID, next.ID)
 
-	// The old key expires at the end of the overlap.
+	// The old API key expires at the end of the overlap, the period in which both the old and the new key work.
 	later := second.issueKey("key", "rotate", brief.ID, "--overlap", "2s")
 	for _, n := range c.nodes {
 		eventually(t, "the old key expires", func() error {

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// launchTeamManifests defines two teams that are ready to launch. Its arguments are the limits and the models
-// of the first team's test environment, the owner of the second team's account, and the upstream URL.
+// launchTeamManifests defines two teams (tenants) that are ready to go into production. Its format arguments are
+// the limits and the models of the first team's test environment, the owner of the second team's account, and the
+// upstream URL.
 const launchTeamManifests = `kind: Tenant
 metadata: {name: fraud}
 spec: {owner: owner@fraud.example, cost_center: CC-1}

@@ -83,7 +83,8 @@ func (n *node) sendBurstRequest(key testbed.APIKey, body string, cancel bool, i 
 // streamField returns the JSON member that turns streaming on or off.
 func streamField(on bool) string { return fmt.Sprintf(`"stream":%t`, on) }
 
-// limitManifestsByScope returns, for each scope, a manifest that sets limits there for the tenant name.
+// limitManifestsByScope returns, for each level at which limits can be set (such as tenant or project), a manifest
+// that sets limits there for the tenant name.
 func limitManifestsByScope(name, limits string) map[string]string {
 	return map[string]string{
 		"tenant": fmt.Sprintf("kind: Tenant\nmetadata: {name: %s}\n"+
@@ -164,7 +165,8 @@ func TestParallelRequestsAreAdmittedExactlyUpToTokenLimit(t *testing.T) {
 		{"echo", 6, 6, func(_ int, stream bool) string {
 			return echoBody("one two three", `"max_tokens":3`, streamField(stream))
 		}},
-		// The initial estimate for this prompt is far above its actual 400 tokens.
+		// The gateway's estimate of this prompt's size, made before it calls the provider, is far above its actual
+		// 400 tokens.
 		{"model", 402, 700, func(_ int, stream bool) string {
 			return chatBody("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamField(stream))
 		}},
@@ -239,7 +241,7 @@ func checkTokenLimitExhausted(t *testing.T, n *node, tenant string, limit, one, 
 	}
 }
 
-// echoRoute makes the echo adapter available as the model echo.
+// echoRoute holds the manifests that offer the provider adapter "echo", a fake for tests, as the model "echo".
 const echoRoute = `kind: Provider
 metadata: {name: echo}
 spec: {adapter: echo, options: {directives: "true"}}
@@ -311,7 +313,8 @@ func TestLimitsApplyAtEveryScope(t *testing.T) {
 		"day-requests": "{daily: {requests: 12}}", "day-tokens": "{daily: {tokens: 49}}", "day-money": `{daily: {cost: "0.05"}}`,
 		"month-requests": "{monthly: {requests: 12}}", "month-tokens": "{monthly: {tokens: 49}}", "month-money": `{monthly: {cost: "0.05"}}`,
 		"minute-requests": "{requests_per_minute: 12}", "minute-tokens": "{tokens_per_minute: 49}",
-		"burst": "{requests_per_minute: 24, burst: 11}", // The steady rate adds a twelfth request.
+		// The rate limiter admits the burst of 11 plus one request at its steady rate.
+		"burst": "{requests_per_minute: 24, burst: 11}",
 	}
 	for kind, limits := range kinds {
 		for level := range limitManifestsByScope("x", limits) {

@@ -21,7 +21,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// sensitiveValueGenerators has one function for each detector, which returns a random valid value.
+// sensitiveValueGenerators has one function for each kind of personal data that the gateway detects. Each returns
+// a random valid value of its kind.
 var sensitiveValueGenerators = []func(r *rand.Rand) string{
 	func(r *rand.Rand) string { // payment card number with a Luhn check digit
 		s := fmt.Sprintf("4%014d", r.Int64N(1e14))
@@ -70,7 +71,7 @@ var sensitiveValueGenerators = []func(r *rand.Rand) string{
 // sensitiveValueIndex indexes strings by their prefix, so that a single pass over a text finds all of them.
 type sensitiveValueIndex map[string][]string
 
-const valuePrefixLen = 9 // minimum length of a value in bytes
+const valuePrefixLen = 9 // length in bytes of the prefix by which sensitive values are indexed; no value is shorter
 
 func (p sensitiveValueIndex) add(value string) {
 	p[value[:valuePrefixLen]] = append(p[value[:valuePrefixLen]], value)
@@ -161,9 +162,9 @@ var sensitiveRequestTemplates = []struct{ endpoint, body string }{
 
 var sensitiveValueCount = flag.Int("planted", 10_000, "number of sensitive values that the masking test sends for each tenant")
 
-// Random values for every detector are sent through every endpoint, with responses split at all
-// positions. With masking, they return to the client but reach neither the provider nor any log,
-// metric, export or file. As a control, the same search finds the values of a tenant without masking.
+// Random personal data of every detectable kind, such as card numbers, are sent through every endpoint, with
+// responses split at all positions. With masking, they return to the client but reach neither the provider nor any
+// log, metric, export or file. As a control, the same search finds the values of a tenant without masking.
 func TestMaskedPersonalDataReachesNoProviderLogOrFile(t *testing.T) {
 	t.Parallel()
 	values, each := *sensitiveValueCount, 40

@@ -101,7 +101,8 @@ func TestEveryAdminOperationRequiresAuthentication(t *testing.T) {
 	for path, methods := range doc.Paths {
 		real := regexp.MustCompile(`\{[^}]*\}`).ReplaceAllString(path, "x")
 		for method := range methods {
-			if path == "/admin/v1/sign-in" || path == "/admin/v1/unwrap" { // These precede authentication.
+			// Clients call these two endpoints before they have a credential.
+			if path == "/admin/v1/sign-in" || path == "/admin/v1/unwrap" {
 				continue
 			}
 			for _, token := range []string{"", "wrong", n.DevEnv["ACME_PROD_KEY"]} {
@@ -149,8 +150,8 @@ func TestCSVOutputEscapesFormulas(t *testing.T) {
 	}
 }
 
-// A cluster key that is missing, weak, readable by others, or different from the one that sealed
-// the data is a configuration error.
+// A cluster key (the master encryption key) that is missing, weak, readable by others, or different from the one
+// that encrypted the data is a configuration error.
 func TestNodeRejectsInvalidClusterKey(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "")

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// The commands of docs/plugins.md run verbatim in a checkout that links to this one.
+// The commands of docs/plugins.md run verbatim in a temporary directory whose entries are links into this repository.
 func TestPluginGuideCommandsWork(t *testing.T) {
 	longParallelTest(t)
 	n := startDevNode(t)

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An adapter behaves the same as a plugin process and linked into the worker. Each tenant has its
-// own plugin process, which has no secret in its environment and exits with its worker.
+// A provider adapter behaves the same whether it runs as a plugin process or is linked into the worker. Each
+// tenant has its own plugin process, which has no secret in its environment and exits with its worker.
 func TestProviderAdapterBehavesTheSameAsPluginAndBuiltIn(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)
@@ -104,7 +104,7 @@ func TestReplacedPluginFileIsNotExecuted(t *testing.T) {
 func TestCrashingPluginFailsOnlyItsProvider(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startDevNode(t), startUpstream(t)
-	// toygguf only prints its usage, so it cannot be registered.
+	// The program toygguf is not a plugin: it prints its help text and exits, so it cannot be registered.
 	n.expectFailure(1, "exits during startup", "plugin", "add", "broken", programPath("toygguf"))
 	n.mustRun("", "plugin", "add", "broken", programPath("escape")) // It passes registration, but exits when it is used.
 	key := n.createTenant("bank", "{}", upstream)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// platformPolicy applies to every tenant.
+// platformPolicy is the manifest of an access policy that the platform's administrator sets for every tenant.
 const platformPolicy = `kind: Policy
 metadata: {name: house}
 spec: {models: [model, expensive], endpoints: [chat/completions], required_tags: [feature, user], limits: {daily: {requests: 6}}}

@@ -33,7 +33,7 @@ func startWithClusterKey(t testing.TB, size int, key string) *cluster {
 func TestSnapshotRestoresOnSameAndNewNodes(t *testing.T) {
 	longParallelTest(t)
 	upstream := startUpstream(t)
-	for _, from := range []int{0, 1} { // without and with `cluster init`
+	for _, from := range []int{0, 1} { // 0 is a standalone node; 1 is a one-node cluster made with `cluster init`.
 		origin := startWithClusterKey(t, from, sampleClusterKey).nodes[0]
 		used, idle := origin.createTenant("used", "{}", upstream), origin.createTenant("idle", "{}", upstream)
 		origin.chat(200, used.Key, chatBody("x"))
@@ -48,7 +48,7 @@ func TestSnapshotRestoresOnSameAndNewNodes(t *testing.T) {
 		for _, to := range []struct {
 			name       string
 			node       *node
-			used, idle int64 // requests in the ledger after the restore
+			used, idle int64 // expected billed requests of the used and of the idle tenant after the restore
 		}{
 			{"itself", origin, 3, 1},
 			{"a new node", startWithClusterKey(t, 0, sampleClusterKey).nodes[0], 2, 0},
@@ -116,7 +116,7 @@ func TestClusterKeyRotatesUnderLoad(t *testing.T) {
 	}
 	owner := c.workerNode("bank")
 	owner.stop()
-	owner.start() // It now has only the new key.
+	owner.start() // The restarted node has only the new cluster key.
 	c.waitUntilHealthy()
 	c.otherNodes(owner)[0].mustRun("", "cluster", "drain", c.otherNodes(owner)[0].ID, "--wait")
 	c.otherNodes(owner)[0].mustRun("", "cluster", "drain", c.otherNodes(owner)[1].ID, "--wait")

@@ -102,8 +102,8 @@ func installSeccompFilter(rules ...[]bpf.Instruction) error {
 	return unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&prog)), 0, 0)
 }
 
-// On a host that forbids some sandbox layers, `doctor` reports exactly those as off, and a node works
-// anyway.
+// On a host that forbids some of the sandbox's isolation mechanisms (layers), `bulkhead doctor` reports exactly
+// those as off, and a node works anyway.
 func TestNodeWorksOnHostsThatForbidSomeSandboxFeatures(t *testing.T) {
 	longParallelTest(t)
 	here := activeSandboxLayers(t, programPath("bulkhead"))
@@ -149,7 +149,8 @@ func supportedSandboxLayers() []string {
 	return layers
 }
 
-// exerciseNode uses a plugin, a stream, the usage report, the request log and erasure once each.
+// exerciseNode is a smoke test of a node. It uses a provider plugin, a streamed response, the usage report, the
+// request log and tenant deletion once each.
 func exerciseNode(n *node) {
 	n.t.Helper()
 	upstream := startUpstream(n.t)

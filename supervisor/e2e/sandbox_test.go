@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// sandboxLayer is one element of `doctor -o json`.
+// sandboxLayer is the status of one isolation mechanism, such as seccomp, as printed by `bulkhead doctor -o json`.
 type sandboxLayer struct {
 	Layer    string
 	On       bool
@@ -19,7 +19,7 @@ type sandboxLayer struct {
 	Detail   string
 }
 
-// sandboxLayers returns the output of `doctor` by layer name.
+// sandboxLayers returns the status that `bulkhead doctor` reports for each isolation mechanism (layer), by name.
 func (n *node) sandboxLayers() map[string]sandboxLayer {
 	n.t.Helper()
 	out := map[string]sandboxLayer{}
@@ -85,8 +85,8 @@ func readProcStatus(t *testing.T, pid int) map[string]string {
 	return out
 }
 
-// In strict isolation mode, a node starts only if the host supports every layer. Otherwise it names
-// the missing ones.
+// In strict isolation mode, a node starts only if the host supports every isolation mechanism of the sandbox.
+// Otherwise it names the missing ones.
 func TestStrictIsolationModeStartsOnlyWithEverySandboxFeature(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "")

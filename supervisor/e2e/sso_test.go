@@ -213,7 +213,8 @@ func TestSignInSurvivesIssuerKeyRotationAndUsesCachedKeysInOutage(t *testing.T) 
 		}
 		return nil
 	})
-	eventually(t, "the new key is known", func() error { // Key fetches are rate-limited.
+	// The node limits how often it fetches the issuer's signing keys.
+	eventually(t, "the new key is known", func() error {
 		if resp := n.post(second, "chat/completions", minimalChatBody); resp.Status != 200 {
 			if resp.Status != http.StatusServiceUnavailable {
 				t.Fatalf("with a new key: %s", resp)

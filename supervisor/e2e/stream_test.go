@@ -95,7 +95,8 @@ func TestReapplyingTenantConfigUnderLoadKeepsLimitCounters(t *testing.T) {
 	}
 }
 
-// Names are lowercase ASCII. Lookalike characters and file system syntax are rejected.
+// The names of tenants and other configuration objects must be lowercase ASCII. Lookalike characters and file
+// system syntax are rejected.
 func TestInvalidObjectNamesAreRejected(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)

@@ -33,8 +33,9 @@ func TestStoppingIdleWorkerPreservesLimitCountersAndRequestLog(t *testing.T) {
 	}
 }
 
-// Killing the supervisor also ends the spawner, the workers and the plugins. The next start removes
-// their cgroups, bills the interrupted request, and still has every acknowledged one.
+// Killing the supervisor also ends the helper process that starts workers, the workers and the plugins. The next
+// start removes their cgroups, bills the interrupted request, and still has every request whose response a client
+// received.
 func TestKillingSupervisorEndsAllItsProcesses(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startDevNode(t), startUpstream(t)

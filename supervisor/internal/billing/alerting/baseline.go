@@ -11,7 +11,8 @@ import (
 // historyDays is the number of days before today that a Baseline covers. It is a whole number of weeks.
 const historyDays = 8 * 7
 
-// recentDays is the part of historyDays that most statistics are taken from.
+// recentDays is the number of most recent days from which most statistics of a tenant's normal usage (Baseline)
+// are computed.
 const recentDays = 4 * 7
 
 const (
@@ -98,12 +99,13 @@ type Baseline struct {
 	DaysWithCost     int     // number of days with a cost among the last 28
 	ThirdHighestCost float64 // the third highest cost of a recent day
 	WeekdayMedian    float64 // median cost on today's day of the week
-	LogDeviation     float64 // median of |ln(cost / weekday median)| over the recent days
-	MaxMeanPrompt    float64 // the highest mean prompt size of a recent day, in tokens
-	FailureRate      float64 // fraction of the recent requests that failed
-	ActiveHours      uint32  // bit set of the hours with requests on recent days like today (weekend or workday)
-	MonthToDate      float64 // cost of the current month before today
-	RestOfMonth      float64 // projected cost of the month's remaining days, each at its weekday median
+	// Day-to-day variation of cost: the median of |ln(cost / weekday median)| over the last 28 days.
+	LogDeviation  float64
+	MaxMeanPrompt float64 // the highest mean prompt size of a recent day, in tokens
+	FailureRate   float64 // fraction of the recent requests that failed
+	ActiveHours   uint32  // bit set of the hours with requests on recent days like today (weekend or workday)
+	MonthToDate   float64 // cost of the current month before today
+	RestOfMonth   float64 // projected cost of the month's remaining days, each at its weekday median
 }
 
 // SpikeFactor returns the factor by which a day's cost must exceed WeekdayMedian to be unusual.

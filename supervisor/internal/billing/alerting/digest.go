@@ -63,7 +63,7 @@ func (m *Monitor) Digest(ctx context.Context, id bulkhead.TenantID, now time.Tim
 	return m.formatDigest(ctx, view, f), nil
 }
 
-// formatDigest returns the digest text for the day that f describes.
+// formatDigest returns the text of the daily usage summary for the day that f describes.
 func (m *Monitor) formatDigest(ctx context.Context, view *state.View, f *Facts) string {
 	tenantSubject := Subject{levelTenant, string(f.Tenant)}
 	total, baseline := f.Today[tenantSubject], f.Baselines[tenantSubject]

@@ -1,6 +1,6 @@
 package alerting
 
-// Find evaluates the named built-in rule and returns its findings.
+// Find evaluates the named built-in alert rule on a tenant's usage data and returns the problems that it detects.
 func Find(name string, f *Facts) []Finding {
 	for _, r := range rules {
 		if r.name == name {

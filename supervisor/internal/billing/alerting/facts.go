@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Facts holds the data about one tenant that the rules evaluate.
+// Facts holds the usage and limits of one tenant, on which the alert rules are evaluated.
 type Facts struct {
 	Tenant      bulkhead.TenantID
 	Now         time.Time // in the tenant's time zone
@@ -27,7 +27,7 @@ type Subject struct{ Level, Name string }
 
 func (s Subject) String() string { return s.Level + " " + s.Name }
 
-// Values of Subject.Level.
+// The kinds of entity that an alert can be about, which are the values of Subject.Level.
 const (
 	levelTenant  = "tenant"
 	levelAccount = "service account"

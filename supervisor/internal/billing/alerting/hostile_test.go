@@ -17,8 +17,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// The tenant acme has more AlertRules than an alert can list, and its worker reports limits with very
-// long names. Both acme and globex must still get their alerts.
+// The tenant acme has more AlertRules than the maximum number of recipients of one alert, and its worker reports
+// limits with very long names. Both acme and globex must still get their alerts.
 func TestHostileTenantDoesNotSuppressOtherAlerts(t *testing.T) {
 	w := newMonitorFixture(t)
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "globex"},
@@ -44,7 +44,7 @@ func TestHostileTenantDoesNotSuppressOtherAlerts(t *testing.T) {
 	})
 	w.evaluate(t)
 	w.now = w.now.AddDate(0, 0, 1)
-	w.evaluate(t) // This evaluation also produces the digest.
+	w.evaluate(t) // This evaluation also produces the daily usage summary.
 	for tenant, want := range map[bulkhead.TenantID]int{"acme": 1 + 10 + 1, "globex": 1 + 10} {
 		got := w.Cluster.State().View().Alerts(tenant)
 		if len(got) != want {

@@ -75,7 +75,8 @@ func (p *fakeSMTPServer) serve(conn net.Conn) {
 	}
 }
 
-// The digest of yesterday is due at 07:00. Monitor.Digest, which the CLI prints, returns the same text.
+// The summary of yesterday's usage (the digest) is due at 07:00. Monitor.Digest, which the CLI prints, returns the
+// same text.
 func TestTenantOwnerReceivesAlertAndDailySummaryByMailOnce(t *testing.T) {
 	w, server := newMonitorFixture(t), newFakeSMTPServer(t)
 	y, m, d := w.now.Date()
@@ -83,7 +84,7 @@ func TestTenantOwnerReceivesAlertAndDailySummaryByMailOnce(t *testing.T) {
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "owners"}, Spec: &manifest.AlertRule{
 		Format: manifest.FormatMail, URL: "smtp://" + server.Addr().String(), From: "bulkhead@bank.example", AllowPrivate: true,
 	}})
-	w.changeLeader(t) // The old monitor has already decided that no digest is needed today.
+	w.changeLeader(t) // The old monitor has already decided that no daily summary is needed today.
 	w.evaluate(t)
 	for range 3 {
 		w.recordRequest(t, 1, func(r *receipt.Receipt) { r.Cost = 2_500_000_000_000 })
@@ -117,7 +118,7 @@ func TestTenantOwnerReceivesAlertAndDailySummaryByMailOnce(t *testing.T) {
 	}
 }
 
-// failingLedger returns errors after the given number of reports.
+// failingLedger is a usage ledger that produces reportsUntilFailure usage reports and then returns errors.
 type failingLedger struct {
 	*ledger.Ledger
 	reportsUntilFailure int
@@ -138,7 +139,8 @@ func TestDailySummaryIsNotLostWhenRuleEvaluationFails(t *testing.T) {
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "owners"},
 		Spec: &manifest.AlertRule{Format: manifest.FormatSlack, URL: "http://127.0.0.1:1"}})
 	w.recordRequest(t, 1, nil)
-	usage := &failingLedger{ledger.NewLedger(w.Cluster), 4} // The digest needs 4 reports: today and history, each by subject and by model.
+	// The daily summary needs 4 usage reports: today and history, each by subject and by model.
+	usage := &failingLedger{ledger.NewLedger(w.Cluster), 4}
 	usage.Archive = w.Archive
 	w.newMonitor(usage)
 	w.evaluate(t)

@@ -56,7 +56,8 @@ const (
 	evaluationInterval   = time.Minute
 	workerTimeout        = 5 * time.Second // time limit for a query to a tenant's worker
 	maxConcurrentTenants = 8               // number of tenants that are evaluated concurrently
-	// Limit per tenant and day, because a compromised worker can invent any number of names.
+	// maxAlertsPerRule limits the alerts that one rule raises per tenant and day, because a compromised worker can
+	// invent any number of names to alert about.
 	maxAlertsPerRule = 10
 )
 
@@ -166,7 +167,8 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// evaluateTenant returns the new alerts for a tenant and updates last.
+// evaluateTenant returns the new alerts for a tenant. It updates last, the state kept from the tenant's previous
+// evaluation.
 func (m *Monitor) evaluateTenant(
 	ctx context.Context, view *state.View, t *state.Tenant, last *tenantEvaluationState, now time.Time,
 ) ([]command.Alert, error) {
@@ -212,7 +214,7 @@ func (m *Monitor) queryLimits(ctx context.Context, id bulkhead.TenantID) []contr
 	})
 }
 
-// applyRules evaluates all rules and returns the alerts that are not in the state yet.
+// applyRules evaluates all rules and returns the alerts that are not yet stored in the cluster state.
 func applyRules(view *state.View, f *Facts) (out []command.Alert) {
 	today := map[string]int{}
 	for _, a := range view.Alerts(f.Tenant) {

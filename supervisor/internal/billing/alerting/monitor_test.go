@@ -56,7 +56,7 @@ func newMonitorFixture(t *testing.T) *monitorFixture {
 		t.Fatal(err)
 	}
 	w.recordRequest(t, 0, nil)
-	w.evaluate(t) // The monitor queries workers only from its second pass on.
+	w.evaluate(t) // The monitor asks workers for their limits only from its second evaluation on.
 	return w
 }
 
@@ -67,7 +67,8 @@ func (w *monitorFixture) apply(t *testing.T, objects ...manifest.Object) {
 	}
 }
 
-// recordRequest commits the receipt of one request, dated daysAgo and modified by change.
+// recordRequest adds the billing record (receipt) of one request to the ledger, dated daysAgo days ago and
+// modified by change.
 func (w *monitorFixture) recordRequest(t *testing.T, daysAgo int, change func(*receipt.Receipt)) {
 	t.Helper()
 	w.CommitReceipts(t, w.newReceipt(daysAgo, change))
@@ -182,7 +183,7 @@ func TestBudgetThresholdAlertsOncePerPeriod(t *testing.T) {
 			t.Fatalf("%s of the daily and %s of the monthly limit used: got alerts %q, want %d", step.day, step.month, got, step.want)
 		}
 		w.changeLeader(t)
-		w.evaluate(t) // A leader's first pass does not query the worker.
+		w.evaluate(t) // A new leader's first evaluation does not ask the worker for its limits.
 		w.recordRequest(t, 0, nil)
 		w.evaluate(t)
 		if got := w.alertNames(); len(got) != step.want {
@@ -496,7 +497,8 @@ func TestPrivateDestinationRequiresAllowPrivate(t *testing.T) {
 	}
 }
 
-// Raising an alert wakes the sender. Once its AlertRule is deleted, the alert is no longer pending.
+// Raising an alert wakes the goroutine that delivers alerts. Once its AlertRule is deleted, the alert is no longer
+// pending.
 func TestNewAlertIsSentImmediately(t *testing.T) {
 	w, r := newMonitorFixture(t), newReceiver(t)
 	o := w.ruleWithSecret(t, "acme", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x")

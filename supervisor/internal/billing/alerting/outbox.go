@@ -23,7 +23,8 @@ const (
 	maxBackoff  = time.Hour // longest delay between retries after repeated delivery failures
 )
 
-// maxAlertSinksPerTenant is the number of alert rules that can apply to one tenant. An alert cannot list more.
+// maxAlertSinksPerTenant is the number of alert rules that can apply to one tenant. It is also the maximum number
+// of recipients that a stored alert can have.
 const maxAlertSinksPerTenant = 64
 
 // sinksFor returns the platform's alert rules followed by the tenant's, at most maxAlertSinksPerTenant in total.
@@ -34,7 +35,7 @@ func sinksFor(view *state.View, id bulkhead.TenantID) (out []alertSink) {
 	return out[:min(len(out), maxAlertSinksPerTenant)]
 }
 
-// subscribesTo reports whether the sink handles the alerts of the named built-in rule.
+// subscribesTo reports whether this destination receives the alerts that the named built-in alert rule raises.
 func (s *alertSink) subscribesTo(rule string) bool {
 	return len(s.Rules) == 0 || slices.Contains(s.Rules, rule)
 }
@@ -69,7 +70,7 @@ func (s *alertSink) inQuietHours(now time.Time) bool {
 	return from <= at || at < to
 }
 
-// backoff is the retry state of a failing sink. The delay doubles after each failure.
+// backoff is the retry state of an alert destination to which deliveries fail. The delay doubles after each failure.
 type backoff struct {
 	firstFailureAt, nextAttemptAt time.Time // the first failure and the next attempt
 	delay                         time.Duration
@@ -130,7 +131,7 @@ func (m *Monitor) SendTest(ctx context.Context, ref manifest.Ref) error {
 	}
 	s.egress = m.cfg.Egress
 	if len(s.To) == 0 && ref.Tenant == "" {
-		// Real alerts go to each tenant's owner. A test has no tenant, so it goes to the sender.
+		// Real alerts go to each tenant's owner. A test has no tenant, so it goes to the mail's From address.
 		copied := *s.AlertRule
 		copied.To = []string{s.From}
 		s.AlertRule = &copied
@@ -145,7 +146,8 @@ func (m *Monitor) SendTest(ctx context.Context, ref manifest.Ref) error {
 	}})
 }
 
-// flushSink sends the pending alerts of one sink, oldest first, and records the accepted alerts.
+// flushSink sends the pending alerts of one destination, oldest first, and records in the cluster state which of
+// them were delivered.
 func (m *Monitor) flushSink(ctx context.Context, s *alertSink, now time.Time) error {
 	var due, sent []command.Alert
 	for _, a := range s.view.Alerts(s.ref.Tenant) {

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Finding is a condition that a rule has detected.
+// Finding is a problem in a tenant's usage, such as a cost spike, that an alert rule has detected.
 type Finding struct {
 	Subject
 	Text    string // describes the condition; in the alert, it follows the name of the Subject
@@ -25,15 +25,15 @@ type rule struct {
 	evaluate          func(*Facts) []Finding
 }
 
-// Thresholds below which the rules do not fire.
+// Thresholds below which the built-in alert rules do not fire.
 const (
 	minSpikeCost        = 5  // lowest daily cost that can count as a spike, in units of the currency
 	minRequestsForAlert = 20 // fewest requests in a day for which the rules that count requests fire
 	minActiveDays       = 14 // days with usage in the last 4 weeks that a comparison with the baseline needs
-	minHistoryDays      = 7  // days that must pass after the first use before there is a baseline
+	minHistoryDays      = 7  // days that must pass after the first use before usage is compared with past usage
 )
 
-// rules lists the built-in alert conditions. A new rule needs only a row and its function.
+// rules lists the built-in alert conditions. To add one, add an entry here and write its evaluate function.
 var rules = [...]rule{
 	{"budget", "50, 80, 95 or 100 % of a daily or monthly limit is used", findReachedBudgetThresholds},
 	{"projection", "the monthly cost will exceed its limit if spending continues as usual", findProjectedOverruns},
@@ -64,7 +64,8 @@ var rules = [...]rule{
 // and its normal usage. It returns a description of the problem, or "" if there is none.
 type subjectCheck func(f *Facts, today *DailyUsage, baseline *Baseline) string
 
-// ruleForEachSubject returns a rule function that applies check to every subject at the given levels.
+// ruleForEachSubject returns a rule function that applies check to every entity of the given kinds (levels), such
+// as every service account.
 func ruleForEachSubject(check subjectCheck, levels ...string) func(*Facts) []Finding {
 	return func(f *Facts) (out []Finding) {
 		for s, today := range f.Today {
@@ -94,7 +95,7 @@ func checkCostSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
 
 func checkUnusualCost(f *Facts, today *DailyUsage, baseline *Baseline) string {
 	isSteady := baseline.DaysWithCost >= minActiveDays && baseline.LogDeviation <= maxSteadySpendingDeviation && baseline.WeekdayMedian > 0
-	isSpike := today.Cost > 3*baseline.ThirdHighestCost // reported by checkCostSpike
+	isSpike := today.Cost > 3*baseline.ThirdHighestCost // checkCostSpike already alerts on such a day.
 	isHigh := today.Cost > minSpikeCost && today.Cost > baseline.WeekdayMedian*baseline.SpikeFactor()
 	if !isSteady || isSpike || !isHigh {
 		return ""

@@ -38,8 +38,8 @@ type Config struct {
 	Cluster     Cluster
 	Files       BlobStore
 	Keys        Keys
-	ClusterName string      // printed on statements
-	Signer      note.Signer // signs statements
+	ClusterName string      // printed on the monthly bills (statements)
+	Signer      note.Signer // signs the monthly bills (statements)
 	IsLeader    func() bool // reports whether this node is the Raft leader, the only node that archives usage
 	// ReplicationCheck returns a function that reports whether a file is on enough nodes to be durable.
 	ReplicationCheck func(ctx context.Context) func(c *command.ArchiveUsage) bool
@@ -169,7 +169,7 @@ func (a *Archive) archiveNextStep(
 	}
 	tenant, exists := view.Tenant(id)
 	if !exists || tenant.Erasing {
-		return false, nil // The tenant's usage totals stay in the state.
+		return false, nil // Nothing is archived; the tenant's usage totals stay in the cluster state.
 	}
 	if pending != nil {
 		if isReplicated(pending) {
@@ -178,9 +178,10 @@ func (a *Archive) archiveNextStep(
 			return a.propose(ctx, &done)
 		}
 		if f, err := a.cfg.Files.Open(blobPath(pending)); err == nil {
-			return false, f.Close() // Wait for replication.
+			return false, f.Close() // This node has the file; a later run continues once it is replicated.
 		}
-		// The file is registered but not replicated, and this node does not have it, so write it again.
+		// The archive file is listed in the cluster state but not replicated, and this node does not have it, so
+		// write it again.
 	}
 	zone, err := time.LoadLocation(tenant.Spec.TimeZone)
 	if err != nil {

@@ -64,12 +64,12 @@ func ledgerTotal(t *testing.T, f *admintest.Fixture) ledger.Row {
 	return rows[0]
 }
 
-// filesWithStatement returns acme's archive files that contain a statement.
+// filesWithStatement returns acme's archive files that contain a monthly bill (statement).
 func filesWithStatement(f *admintest.Fixture) []command.ArchiveUsage {
 	return slices.DeleteFunc(f.Cluster.State().View().UsageArchives("acme"), func(c command.ArchiveUsage) bool { return !c.Final })
 }
 
-// statementTotal verifies all of acme's statements and returns the sum of their totals.
+// statementTotal verifies all monthly bills (statements) of the tenant acme and returns the sum of their totals.
 func statementTotal(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum bulkhead.Total) {
 	t.Helper()
 	for _, c := range filesWithStatement(f) {
@@ -142,7 +142,7 @@ func TestArchivingPreservesUsageTotalsUnderRandomFailures(t *testing.T) {
 			closed = today
 			first := next.In(zone).AddDate(0, 0, -2).Format(time.DateOnly)
 			if next.In(zone).Day() <= 4 {
-				first = "0" // The previous month may still be open, which delays this month.
+				first = "0" // The previous month may not be billed yet, which delays archiving this month.
 			}
 			f.Cluster.State().View().Usage(func(row state.UsageRow) bool {
 				if row.Day < first {
@@ -309,7 +309,8 @@ func TestArchivingWritesNoRaftCommandsForIdleTenants(t *testing.T) {
 	if n := closeAt(8, 0, 1); n != 2 {
 		t.Errorf("%d commands for a late receipt on the next day", n)
 	}
-	if n := closeAt(35, 0, 1); n != 3 { // The third command allocates the shared costs.
+	// The third Raft command divides the platform's shared costs among the tenants.
+	if n := closeAt(35, 0, 1); n != 3 {
 		t.Errorf("the month was closed with %d commands", n)
 	}
 	for day := range 400 {
@@ -346,7 +347,8 @@ func TestLostArchiveFileIsRebuiltFromTotalsInClusterState(t *testing.T) {
 	}
 }
 
-// Receipts that are committed while a file is being replicated stay in the state and go into the next file.
+// Usage records that are committed while an archive file is being replicated stay in the cluster state and go into
+// the next file.
 func TestUsageRowsAreDeletedOnlyAfterTheirArchiveFileIsReplicated(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
@@ -425,7 +427,8 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 	}
 }
 
-// Verification fails for a changed byte, and also for a validly signed statement that does not add up.
+// Verification fails for a changed byte, and also for a validly signed monthly bill whose lines do not add up to
+// its total.
 func TestTamperedStatementIsRejected(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")

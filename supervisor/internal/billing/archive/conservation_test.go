@@ -63,7 +63,7 @@ func receiptCountsByColumn(r *receipt.Receipt) map[string]int64 {
 	}
 }
 
-// addLine adds a line of a report or a statement.
+// addLine adds the numbers in line, a JSON row of a usage report or of a monthly bill, to the totals.
 func (s totalsByKey) addLine(t *testing.T, tenant, time string, line []byte) {
 	t.Helper()
 	var cells map[string]any
@@ -171,7 +171,7 @@ func (m *monthEndSimulation) commitUsage() {
 	}
 }
 
-// replayBatches proposes committed batches again, as happens when a response is lost.
+// replayBatches submits already committed batches of usage records to Raft again, as happens when a response is lost.
 func (m *monthEndSimulation) replayBatches() {
 	for range min(len(m.committed), 3) {
 		b := m.committed[m.rand.IntN(len(m.committed))]
@@ -214,8 +214,9 @@ func (m *monthEndSimulation) reportedTotals() totalsByKey {
 	return got
 }
 
-// This test interleaves usage, replayed batches, restarts, failovers and closing at random. The report
-// must equal the sum of the receipts in every column throughout, and so must the final statements.
+// This test interleaves new usage, repeated batches of usage records, restarts, failovers and month-end archiving
+// at random. The report must equal the sum of the receipts in every column throughout, and so must the final
+// statements.
 func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(4)

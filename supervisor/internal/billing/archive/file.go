@@ -16,7 +16,7 @@ import (
 // state's limit of 16,384 rows per day.
 const maxFileBytes = 256 << 20
 
-// sealFile compresses and encrypts the content of a tenant's file. Every file has its own salt and
+// sealFile compresses and encrypts the content of a tenant's usage archive file. Every file has its own salt and
 // therefore its own key, which makes the all-zero nonce safe.
 func (a *Archive) sealFile(tenant bulkhead.TenantID, plain []byte) (sealed, salt []byte, err error) {
 	salt = make([]byte, 32)
@@ -44,7 +44,8 @@ func (a *Archive) newAEAD(tenant bulkhead.TenantID, salt []byte) (cipher.AEAD, e
 	return cipher.NewGCM(block)
 }
 
-// readFile returns the decrypted content of a file. It reports every failure as usage_not_available.
+// readFile returns the decrypted content of a usage archive file. It reports every failure with the error code
+// usage_not_available.
 func (a *Archive) readFile(c *command.ArchiveUsage) ([]byte, error) {
 	plain, err := a.decrypt(c)
 	if err != nil {

@@ -40,7 +40,7 @@ func (m *archiverNode) Propose(ctx context.Context, cmd command.Command) (any, e
 		return nil, errors.New("ended before the command")
 	}
 	if fault == 2 {
-		_ = m.TransferLeadership(ctx) // The archive still believes that this node leads.
+		_ = m.TransferLeadership(ctx) // The archiving code still believes that this node is the Raft leader.
 		return m.Node.Propose(ctx, cmd)
 	}
 	_, err := m.Node.Propose(ctx, cmd)
@@ -69,7 +69,7 @@ func (m *archiverNode) fetchFilesFrom(t *testing.T, from *archiverNode) {
 	}
 }
 
-// newArchiverNodes returns a member for each running node of c, with clocks that are 150 minutes apart.
+// newArchiverNodes returns an archiverNode for each running node of c, with clocks that are 150 minutes apart.
 func newArchiverNodes(t *testing.T, c *clustertest.Cluster, dir string, faultsOff *bool) map[string]*archiverNode {
 	box, err := seal.New("test", []byte("0123456789abcdef0123456789abcdef"))
 	if err != nil {
@@ -106,7 +106,7 @@ func newArchiverNodes(t *testing.T, c *clustertest.Cluster, dir string, faultsOf
 	return members
 }
 
-// Three nodes with skewed clocks close several months while leadership keeps changing. In the end they
+// Three nodes with skewed clocks archive and bill several months while leadership keeps changing. In the end they
 // must have the same state, files and statements, with every receipt counted once.
 func TestAllNodesHaveSameBillingStatementsDespiteLeaderChanges(t *testing.T) {
 	if testing.Short() {

@@ -236,7 +236,8 @@ func readColumn(chunk parquet.ColumnChunk, rows int) (c columnData, err error) {
 	return c, nil
 }
 
-// sumInto stores the sum of each group in rows[group]. Counts saturate instead of overflowing.
+// sumInto sums the column's values by group, where groupOfRow gives each value's group, and stores each sum in
+// rows[group]. Counts saturate instead of overflowing.
 func (c *columnData) sumInto(groupOfRow []int32, rows []state.UsageRow) {
 	counts, amounts := make([]int64, len(rows)), make([]bulkhead.Total, len(rows))
 	for i, n := range c.counts {
@@ -255,7 +256,7 @@ func (c *columnData) sumInto(groupOfRow []int32, rows []state.UsageRow) {
 	}
 }
 
-// readStatement returns the signed statement from the metadata of a month's final file.
+// readStatement returns the signed monthly bill from the Parquet metadata of a month's final archive file.
 func readStatement(file []byte) ([]byte, error) {
 	f, err := parquet.OpenFile(bytes.NewReader(file), int64(len(file)), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/text/currency"
 )
 
-// lineItem is a usage line or a correction of a statement.
+// lineItem is one charge on a monthly bill (statement): either usage or a billing correction.
 type lineItem struct {
 	Total
 	Month       string         `json:"month"`
@@ -98,7 +98,7 @@ func sumByCurrency(charges []lineItem) (sums []Sum) {
 //go:embed page.html
 var htmlTemplateText string
 
-// costCenterSection holds the charges of one cost center on the HTML page.
+// costCenterSection holds the charges of one cost center in the HTML version of a monthly bill.
 type costCenterSection struct {
 	CostCenter string
 	Charges    []lineItem
@@ -157,7 +157,8 @@ func (s *Statement) FOCUS() (columns []string, rows [][]string, err error) {
 		cost, tokens := c.Cost.String(), strconv.FormatInt(c.Input+c.Output, 10)+".0"
 		category, unit := "Usage", "Tokens"
 		description := c.Model + " for " + cmp.Or(c.Project, "the team")
-		if c.Requests+c.Input+c.Output == 0 { // a correction, a markup, or GPU time
+		// A line without requests or tokens is a billing correction, a surcharge or GPU time.
+		if c.Requests+c.Input+c.Output == 0 {
 			category, unit = "Adjustment", ""
 			tokens = ""
 			description = cmp.Or(c.Correction, c.Model)

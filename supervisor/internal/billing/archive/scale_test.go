@@ -35,7 +35,7 @@ const (
 	receiptsPerBatch = 1200
 )
 
-// fakeWorker signs batches of receipts for one tenant.
+// fakeWorker simulates one tenant's worker by signing batches of usage records (receipts).
 type fakeWorker struct {
 	id    bulkhead.TenantID
 	key   ed25519.PrivateKey
@@ -130,7 +130,8 @@ func cpuTime() time.Duration {
 }
 
 // This measurement (make ledger) commits $RECEIPTS receipts over a month, archives them, and logs the CPU
-// time of reports next to that of DuckDB and SQLite. The ledger sums all measures, the databases four.
+// time of reports next to that of DuckDB and SQLite. The ledger sums all numeric columns, whereas the databases
+// sum only four.
 func TestReportPerformanceAtScale(t *testing.T) {
 	receipts, _ := strconv.Atoi(os.Getenv("RECEIPTS"))
 	if receipts == 0 {

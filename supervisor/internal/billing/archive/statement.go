@@ -96,7 +96,7 @@ func (a *Archive) signStatement(
 	return signed, nil
 }
 
-// unbilledCorrections returns the corrections made up to the end of month that are on no earlier
+// unbilledCorrections returns the billing corrections made up to the end of month that are on no earlier
 // statement.
 func unbilledCorrections(v *state.View, tenant bulkhead.TenantID, month string, zone *time.Location) (all []state.Correction) {
 	closed := ""

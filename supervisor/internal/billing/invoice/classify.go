@@ -82,8 +82,8 @@ func (s *tokenAndCostTotals) amount(currency string) *big.Rat {
 	return cmp.Or(s.costsByCurrency[currency], new(big.Rat))
 }
 
-// currencies returns the sorted currencies in which the sides have a cost, or [""] if there are none.
-// It ignores the zero cost without a currency that unpriced usage has.
+// currencies returns the sorted currencies in which any of the given totals (the invoice's or the ledger's) has a
+// cost, or [""] if there are none. It ignores the zero cost without a currency that unpriced usage has.
 func currencies(sides ...tokenAndCostTotals) (all []string) {
 	for _, s := range sides {
 		for currency, amount := range s.costsByCurrency {
@@ -117,16 +117,17 @@ func (c Counts) plus(d Counts, sign int64) Counts {
 // comparison holds the invoice and ledger totals of one model, either for one day or for all days
 // that have the same verdict.
 type comparison struct {
-	days              []string // the days that were merged into this comparison
-	isNonModelCharge  bool     // the charge is not for a model
-	hasTokens         bool     // the invoice has token counts
-	invoice, ledger   tokenAndCostTotals
-	duplicates        tokenAndCostTotals // the invoice lines that are duplicates
-	serviceTiers      []string
-	maxRoundingError  *big.Rat     // the largest total error that rounding in the invoice can cause
-	invoiceFileHash   string       // SHA-256 of the invoice file that has the cost
-	ledgerCounters    LedgerRow    // sums of the ledger's other counters, such as Unpriced
-	unknownChargeRows []*LedgerRow // the ledger rows that have attempts with an unknown charge
+	days             []string // the days that were merged into this comparison
+	isNonModelCharge bool     // the charge is for something other than model usage, such as a tax
+	hasTokens        bool     // the invoice has token counts
+	invoice, ledger  tokenAndCostTotals
+	duplicates       tokenAndCostTotals // the invoice lines that are duplicates
+	serviceTiers     []string
+	maxRoundingError *big.Rat // the largest total error that rounding in the invoice can cause
+	invoiceFileHash  string   // SHA-256 of the invoice file that has the cost
+	// Sums of the ledger's values besides tokens and cost, such as the number of unpriced requests.
+	ledgerCounters    LedgerRow
+	unknownChargeRows []*LedgerRow // the ledger rows with provider calls that may or may not have been charged
 	verdict           Verdict
 }
 
@@ -297,7 +298,7 @@ func (c *comparison) explainVerdict(v Verdict, currency string) string {
 	).Replace(verdictExplanations[v])
 }
 
-// finding summarizes c for one currency.
+// finding returns the report entry for this comparison of invoice and ledger, with the costs in one currency.
 func (c *comparison) finding(name string, v Verdict, currency string) Finding {
 	// Compare tokens if they differ or if the invoice is a usage export without costs.
 	invoiced, recorded := c.invoice.amount(currency), c.ledger.amount(currency)

@@ -47,7 +47,8 @@ type Result struct {
 // Finding is the verdict for some days of a model, or of a charge that is not for a model. If the cost
 // is in several currencies, there is one Finding per currency, each with the same token counts.
 type Finding struct {
-	Model         string          `json:"model"` // the ledger's name for the model, or the file's if the ledger has no usage
+	// The model's name in the ledger, or in the provider's file if the ledger has no usage.
+	Model         string          `json:"model"`
 	Verdict       Verdict         `json:"verdict"`
 	Reason        string          `json:"why"`
 	First         string          `json:"first"` // the first day with this verdict

@@ -69,7 +69,8 @@ func receiptFor(c *fakeprovider.Charge) receipt.Receipt {
 	}
 }
 
-// reconcile commits the receipts and compares the ledger with the files.
+// reconcile adds the usage records in receipts to a ledger and compares it with texts, the contents of a
+// provider's invoice files.
 func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invoice.Finding {
 	t.Helper()
 	f := admintest.New(t, nil)
@@ -122,7 +123,8 @@ func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
 	for _, tt := range []struct {
 		want   invoice.Verdict
 		inject mutation
-		line   func(m *simulatedMonth, l *fakeprovider.InvoiceLine) // changes the line of request i's output
+		// Changes the invoice line that bills the output tokens of request i.
+		line func(m *simulatedMonth, l *fakeprovider.InvoiceLine)
 	}{
 		{want: invoice.Matched},
 		{want: invoice.Price, line: scaleCost(11, "")},
@@ -174,7 +176,8 @@ func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
 					tt.line(m, &m.lines[at])
 				}
 				files := []string{fakeprovider.CostsCSV(m.lines)}
-				if tt.want == invoice.Tier { // Only the usage export has the tier.
+				// Only the provider's usage file, not its cost file, names the service tier.
+				if tt.want == invoice.Tier {
 					files = append(files, fakeprovider.UsageCSV(m.lines))
 				}
 				if tt.want == invoice.OnlyInCost {

@@ -25,7 +25,7 @@ const (
 // Counts holds the number of tokens in each category, indexed by Meter.
 type Counts [numMeters]int64
 
-// Line is a line item of a provider's file.
+// Line is a line item of a usage or cost file that an AI provider has exported.
 type Line struct {
 	Day         string // YYYY-MM-DD in UTC
 	Model       string // as the provider spells it; if empty, Item describes the charge

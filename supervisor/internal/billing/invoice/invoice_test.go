@@ -66,7 +66,7 @@ func unixSeconds(day string) int64 {
 	return t.Unix()
 }
 
-// cloudModelNames maps each model to its name in the meters of cloud vendors.
+// cloudModelNames maps each model to its name in the charge descriptions on cloud vendors' invoices.
 var cloudModelNames = map[string]string{"claude-sonnet-4-5-20250929": "Claude4.5Sonnet", "gpt-4o-2024-08-06": "gpt-4o"}
 
 // exporters render charges in each provider's file format.
@@ -119,7 +119,7 @@ var exporters = map[string]func([]dailyCharge) string{
 	},
 	"OpenAI's costs API": func(all []dailyCharge) string {
 		s := ""
-		for _, c := range all { // each day is a page of its own
+		for _, c := range all { // Each day is written as a separate page of the API response.
 			s += fmt.Sprintf(`{"object":"page","data":[{"object":"bucket","start_time":%d,"results":[`, unixSeconds(c.day))
 			for m, name := range []string{"input", "cached input", "cache write input", "output"} {
 				s += fmt.Sprintf(`%s{"object":"organization.costs.result","amount":{"value":%s,"currency":"usd"},"line_item":"%s, %s","project_id":null}`, strings.Repeat(",", min(m, 1)), formatMicros(c.counts[m]*c.price[m]), c.model, name)
@@ -185,7 +185,7 @@ var exporters = map[string]func([]dailyCharge) string{
 	},
 }
 
-// afterNovember is a time at which all providers have finalized November.
+// afterNovember is a time at which all providers no longer change their usage data for November.
 var afterNovember = time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC)
 
 func compare(t *testing.T, rows []LedgerRow, files ...string) []Finding {

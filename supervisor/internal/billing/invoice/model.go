@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Patterns for the parts of a name that do not identify the model: the vendor, region, snapshot date,
-// revision, and the description of the meter.
+// Patterns for the parts of a model name on an invoice that do not identify the model: the vendor, region,
+// snapshot date, revision, and the words that describe the kind of tokens charged.
 var (
 	// Matches prefixes such as anthropic/ and us.anthropic.
 	vendorPrefixPattern = regexp.MustCompile(`^.*/|^([a-z]+\.)+`)

@@ -185,7 +185,7 @@ func rowsOfValue(where string, v any, page map[string]any) (rows []*row) {
 		bucket, _ := item.(map[string]any)
 		results, ok := bucket["results"].([]any)
 		if !ok {
-			results = []any{nil} // The item itself is the row.
+			results = []any{nil} // An item without a list of results yields a single row.
 		}
 		delete(bucket, "results")
 		for j, result := range results {
@@ -195,7 +195,8 @@ func rowsOfValue(where string, v any, page map[string]any) (rows []*row) {
 	return rows
 }
 
-// toTotal rounds r to pico-units. It returns nil if r is nil or out of range.
+// toTotal converts the amount r to a Total, rounded to 10^-12 of the currency unit. It returns nil if r is nil or
+// out of range.
 func toTotal(r *big.Rat) *bulkhead.Total {
 	if r == nil {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Each day costs one unit, so the expected costs are numbers of days.
+// The test records usage that costs one currency unit per day, so the expected cost of a period is its number of days.
 func TestPeriodsAreResolvedInTenantTimeZone(t *testing.T) {
 	c := newCluster(t, "east", "west")
 	c.now = time.Date(2027, 2, 1, 0, 0, 0, 0, time.UTC)

@@ -27,7 +27,7 @@ const (
 	causeRequests = 0
 	causeModels   = 1
 	causePrices   = 6
-	causeUnpriced = 7 // replaces causePrices if some requests had no price
+	causeUnpriced = 7 // the number of requests without a price changed; reported instead of causePrices
 )
 
 // causeLabels describes each cause twice: when it increases the cost and when it decreases it.
@@ -110,7 +110,8 @@ func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 		shift := shifts[project]
 		steps := r.costsAfterEachFactorChange(rates(&r))
 
-		// Split the effect of the request count into a change of model and a change of volume.
+		// Split the cost effect of the changed request count into requests that moved between models and requests
+		// that were added or lost overall.
 		changedRequests := max(1, shift.requestsGained)
 		if r.Served < r.Previous.Served {
 			changedRequests = shift.requestsLost

@@ -46,7 +46,7 @@ func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs 30,000 receipts to reach and stay at the cardinality limit")
 	}
-	synctest.Test(t, func(t *testing.T) { // Virtual time skips the rate limit for batches.
+	synctest.Test(t, func(t *testing.T) { // In virtual time, the rate limit on usage batches causes no real waiting.
 		c := newCluster(t, "acme", "globex")
 		l := NewLedger(c)
 		good, bad := c.startWorker(t, "globex"), c.startWorker(t, "acme")

@@ -24,11 +24,11 @@ type Cluster interface {
 // worker generation (epoch), sequence numbers or content are invalid. Retrying does not help.
 var ErrRejected = errors.New("receipts refused")
 
-// Retry timing for proposals while the cluster is unavailable.
+// Retry timing for submitting a batch of usage records to Raft while the cluster is unavailable.
 const (
 	minBackoff      = 50 * time.Millisecond
 	maxBackoff      = 2 * time.Second
-	proposalTimeout = 10 * time.Second // the batch is proposed again after this time
+	proposalTimeout = 10 * time.Second // a usage batch that Raft has not committed within this time is submitted again
 )
 
 // Archive reads the usage of past days that has been moved from the cluster state into files. Package archive

@@ -62,7 +62,7 @@ func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, erro
 	return result, err
 }
 
-// fakeWorker signs receipt batches for one tenant.
+// fakeWorker simulates one tenant's worker by signing batches of usage records (receipts).
 type fakeWorker struct {
 	tenant bulkhead.TenantID
 	epoch  bulkhead.Epoch
@@ -105,7 +105,8 @@ func (c *fakeCluster) startWorker(t *testing.T, tenant bulkhead.TenantID) *fakeW
 	return &fakeWorker{tenant: tenant, epoch: epoch, key: private}
 }
 
-// signBatch signs one receipt per edit function, each applied to a default receipt.
+// signBatch returns a signed batch with one usage record (receipt) per function in edits. Each function modifies a
+// default record.
 func (s *fakeWorker) signBatch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
 	t.Helper()
 	b := receipt.Batch{Tenant: s.tenant, Epoch: s.epoch, From: s.seq + 1}
@@ -247,7 +248,8 @@ func TestForgedUsageBatchesAreRejected(t *testing.T) {
 	if _, err := l.Commit(t.Context(), "acme", good); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Commit(t.Context(), "acme", foreign); !errors.Is(err, ErrRejected) { // Only the state machine can detect this.
+	// This forgery passes the ledger's own checks; the Raft state machine rejects it.
+	if _, err := l.Commit(t.Context(), "acme", foreign); !errors.Is(err, ErrRejected) {
 		t.Errorf("another tenant's key: %v", err)
 	}
 	c.startWorker(t, "acme")

@@ -28,10 +28,11 @@ type Query struct {
 	// Compare adds the owner and the previous period's totals to each row. The previous period is
 	// one day, week or month earlier if the report is grouped by that unit; otherwise it is the
 	// range of equal length before From.
-	Compare   bool
-	UTC       bool   // converts days and hours from the tenant's time zone to UTC, for rows whose hour is known
-	Sort      string // a measure to sort by, descending; empty sorts by the dimension values
-	MaxGroups int    // usage of groups beyond this number is omitted; 0 means no limit
+	Compare bool
+	UTC     bool // converts days and hours from the tenant's time zone to UTC, for rows whose hour is known
+	// A numeric column, such as cost, to sort by in descending order; empty sorts by the dimension values.
+	Sort      string
+	MaxGroups int // usage of groups beyond this number is omitted; 0 means no limit
 }
 
 // parentDimensions returns the dimensions that are needed to make the named dimension unambiguous.
@@ -102,7 +103,8 @@ func (l *Ledger) forEachRow(view *state.View, q *Query, fn func(r *state.UsageRo
 		}
 		err := l.Archive.Rows(file, needed, filter.visit)
 		if apiErr, ok := errors.AsType[*bulkhead.Error](err); ok && apiErr.Code == bulkhead.CodeUsageNotAvailable {
-			// The file may have been lost in a disaster. The state still has its totals.
+			// The archive file may have been lost from all nodes. The cluster state still has its totals, so use
+			// those.
 			for _, r := range view.ArchivedTotals(file) {
 				filter.visit(&r)
 			}
@@ -223,7 +225,7 @@ func (q *Query) newRow(values []string) *Row {
 func (q *Query) Columns() []string { return q.newRow(nil).Columns() }
 
 // Normalize validates q and returns it with the parent dimensions added to By, such as "tenant" for
-// "project". It fails like Report.
+// "project". It returns the same error as Report for an invalid query.
 func (q Query) Normalize() (Query, error) {
 	var by []string
 	for i, want := range q.By {

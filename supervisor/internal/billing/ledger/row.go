@@ -53,7 +53,8 @@ func (m *measure) compare(a, b *Row) int {
 	return cmp.Compare(*a.field(m).(*string), *b.field(m).(*string))
 }
 
-// measures lists the columns that follow the dimensions, in report order.
+// measures lists the result columns of a usage report, such as costs and counts, in the order in which they follow
+// the grouping columns.
 var measures = append([]measure{
 	{"requests", func(f *receipt.Totals) any { return &f.Requests }},
 	{"served", func(f *receipt.Totals) any { return &f.Served }},
@@ -80,7 +81,8 @@ var measures = append([]measure{
 	{"suspect", func(f *receipt.Totals) any { return &f.Suspect }},
 }, remainingUsageClassColumns()...)
 
-// measures returns the row's measures, including the comparison columns if it has them.
+// measures returns the row's result columns, such as costs and counts, including those for the previous period if
+// it has them.
 func (r *Row) measures() []measure {
 	if r.Previous == nil {
 		return measures

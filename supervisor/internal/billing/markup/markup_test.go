@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// For any weights, each part is also within one pico-unit of its exact share, and of two equal weights
-// the later never gets more.
+// When an amount is divided by weights, each part is within 10^-12 currency units of its exact share. Of two parts
+// with equal weights, the later never gets more.
 func TestAllocatedPartsAddUpToAmount(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		amount := rapid.Int64Range(0, math.MaxInt64).Draw(t, "amount")

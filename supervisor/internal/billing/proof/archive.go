@@ -30,7 +30,8 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 		if !ok {
 			return bulkhead.NewError(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
 		}
-		// safeSeq is the last journal record up to which every archive file is replicated.
+		// safeSeq is the sequence number of the journal record up to which all receipts are in replicated archive
+		// files and may be deleted.
 		var safeSeq uint64
 		next := command.ArchiveReceipts{Tenant: id}
 		isReplicated := p.ReplicationCheck(ctx)

@@ -79,8 +79,8 @@ func (p *Prover) Prove(
 	return newProof(r, index, path, signed), nil
 }
 
-// merkleTreeOfCoveringStatement returns the tree size and root of the first statement that covers the receipt at
-// index. The size is 0 if there is no such statement yet.
+// merkleTreeOfCoveringStatement returns the tree size and root of the Merkle tree named by the first monthly bill
+// (statement) that covers the receipt at index. The size is 0 if there is no such statement yet.
 func (p *Prover) merkleTreeOfCoveringStatement(r *receipt.Receipt, index uint64) (size uint64, root receipt.Hash, err error) {
 	month, err := time.Parse(time.DateOnly, r.Day[:len("2006-01")]+"-01")
 	for ; err == nil && month.Before(time.Now()); month = month.AddDate(0, 1, 0) {

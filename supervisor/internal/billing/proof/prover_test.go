@@ -135,8 +135,8 @@ func TestWorkerMayDeleteReceiptsOnlyAfterTheirArchiveIsReplicated(t *testing.T) 
 	}
 }
 
-// A compromised worker could try to get one file per receipt. Once its daily quota is used up, Archive
-// fetches no small files and only tells the worker which receipts it may delete.
+// A compromised worker could try to make the cluster store one archive file per usage receipt. Once its daily
+// quota is used up, Archive fetches no small files and only tells the worker which receipts it may delete.
 func TestSmallArchiveFilesAreLimitedByQuota(t *testing.T) {
 	f := admintest.New(t, nil)
 	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},

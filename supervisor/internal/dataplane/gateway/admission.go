@@ -13,10 +13,10 @@ import (
 // frees its slot when the worker's response headers arrive, or after
 // TenantLimits.AdmissionSlotTimeout, so that a slow provider does not block the queue.
 type admissionQueue struct {
-	slotLimit func() int // returns the current number of slots
+	slotLimit func() int // returns how many requests may currently be handed to the worker at once
 
 	mu        sync.Mutex
-	usedSlots int       // slots in use
+	usedSlots int       // number of requests that are being handed to the worker
 	waiting   list.List // queue of chan struct{}; a channel is closed when its request gets a slot
 }
 
@@ -87,8 +87,8 @@ type contentionTracker struct {
 	changedAtNanos atomic.Int64           // when latestTenant last changed, in Unix nanoseconds
 }
 
-// contentionWindow is how long the lower limit, TenantLimits.AdmissionSlots, applies after
-// consecutive requests came from different tenants.
+// contentionWindow is how long the lower of a tenant's two concurrency limits, TenantLimits.AdmissionSlots,
+// applies after consecutive requests came from different tenants.
 const contentionWindow = time.Second
 
 // recordRequest records that t sent a request at now.

@@ -12,7 +12,8 @@ func newTestAdmission(limit *int) *admissionQueue {
 	return &admissionQueue{slotLimit: func() int { return *limit }}
 }
 
-// Waiting requests get slots in arrival order, and a canceled request does not use one up.
+// Requests that wait at a tenant's concurrency limit proceed in arrival order, and a canceled request does not
+// count against the limit.
 func TestAdmissionIsFIFOAndLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := 2

@@ -157,8 +157,8 @@ func TestInvalidKeysAreRateLimitedPerAddress(t *testing.T) {
 	}
 }
 
-// A node whose key table may be outdated responds with 503 instead of reporting an unknown key or a
-// suspension. Valid and revoked keys are handled as usual.
+// A node whose copy of the cluster's API keys may be outdated responds with 503 instead of reporting an unknown
+// key or a suspension. Valid and revoked keys are handled as usual.
 func TestStaleKeyTableReturns503ForUnknownKeys(t *testing.T) {
 	r := newTestGateway(t, nil)
 	r.workers.start("acme", echo)
@@ -181,7 +181,7 @@ func TestStaleKeyTableReturns503ForUnknownKeys(t *testing.T) {
 	}
 }
 
-// The worker receives the allowlisted headers, the tags and the gateway's own metadata.
+// The worker receives the allowlisted headers, the client's feature and user tags, and the gateway's own metadata.
 func TestOnlyAllowlistedHeadersReachWorker(t *testing.T) {
 	r := newTestGateway(t, nil)
 	received := make(chan http.Header, 1)

@@ -12,8 +12,8 @@ const (
 	// maxSmallBodyBytes is the largest request body, in bytes, that fits into a buffer of smallBufferBytes
 	// together with typical headers.
 	maxSmallBodyBytes = 4 << 10
-	// maxBufferedBody is the largest body, in bytes, that is read completely before the worker
-	// is acquired. Longer bodies are streamed.
+	// maxBufferedBody is the largest body, in bytes, that is read completely before the tenant's worker
+	// is contacted. Longer bodies are streamed.
 	maxBufferedBody = 64 << 10
 )
 

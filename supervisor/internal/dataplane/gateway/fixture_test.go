@@ -26,7 +26,7 @@ import (
 type fakeKeys struct {
 	mu         sync.Mutex
 	identities map[hash]Identity
-	stale      atomic.Bool // makes Ready return false
+	stale      atomic.Bool // simulates an outdated copy of the API keys, for which Ready returns false
 }
 
 func (k *fakeKeys) Lookup(h *[32]byte) (Identity, bool) {
@@ -85,7 +85,7 @@ func (f *fakeWorkers) Acquire(_ context.Context, call AcquireRequest) (Worker, e
 	return w, nil
 }
 
-// start runs a tenant's worker; a second call replaces it with the next epoch.
+// start runs a tenant's worker; a second call replaces it with a worker that has the next generation number (epoch).
 func (f *fakeWorkers) start(t bulkhead.TenantID, h http.HandlerFunc) *fakeWorker {
 	f.tb.Helper()
 	path := filepath.Join(f.tb.TempDir(), "w.sock")

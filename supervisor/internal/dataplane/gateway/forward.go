@@ -58,7 +58,7 @@ func (x *exchange) forward() {
 func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 	worker, conn, stop, err := x.acquireAndConnect(out)
 	if err != nil && out.lostConnCount > 0 {
-		return x.connectionLostError(err) // The outcome of the earlier try is unknown.
+		return x.connectionLostError(err) // An earlier worker may already have executed the request.
 	}
 	if err != nil {
 		return err
@@ -124,8 +124,8 @@ func (x *exchange) prepareRequest(out *workerRequest) error {
 	return err
 }
 
-// prepareChunked completes out for a request body of unknown length. A short body gets
-// a Content-Length; only a longer body stays chunked.
+// prepareChunked finishes building out, the request to the worker, for a request body of unknown length. A short
+// body gets a Content-Length; only a longer body stays chunked.
 func (x *exchange) prepareChunked(out *workerRequest, head []byte) error {
 	const room = 64 // bytes for the framing headers, which depend on the body
 	body := make([]byte, 0, maxBufferedBody)
@@ -154,7 +154,7 @@ const workerExitGrace = time.Second
 // acquireAndConnect acquires the tenant's worker and writes out.headersAndBodyStart to it. A worker that has
 // just been killed is still reported as serving, so a failed connection is retried for
 // workerExitGrace. During that time, the local worker that already failed this request is
-// skipped. The caller must release worker and call stop; see connect.
+// skipped. The caller must release worker and call stop; see connectAndSend.
 func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *workerConn, stop func() bool, err error) {
 	for began := time.Now(); ; {
 		x.tenant.waitingRequests.Add(1)

@@ -182,7 +182,7 @@ func FuzzCleanPath(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
 		if raw == "" || raw[0] != '/' || strings.Contains(raw, "?") || !validTarget([]byte(raw)) {
-			return // headerScanner rejects these earlier.
+			return // Such paths never reach cleanPath, because headerScanner rejects them.
 		}
 		p, plain, err := cleanPath(raw)
 		if err != nil {

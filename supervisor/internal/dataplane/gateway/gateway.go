@@ -61,8 +61,8 @@ type Tokens interface {
 type AcquireRequest struct {
 	Tenant  bulkhead.TenantID
 	Request bulkhead.RequestID
-	Rev     uint64 // Identity.Rev: the worker's node must have applied at least this revision
-	Bytes   int64  // bytes held in memory while the request waits for the worker
+	Rev     uint64 // configuration revision (a Raft index) that the worker's node must have applied
+	Bytes   int64  // size of the request data that is held in memory while the request waits for the worker
 }
 
 // Workers finds the worker of a tenant, on any node of the cluster.

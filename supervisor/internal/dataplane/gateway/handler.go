@@ -26,7 +26,7 @@ type exchange struct {
 	id         bulkhead.RequestID
 	format     bulkhead.APIFormat // API format in which errors are sent
 
-	// Set by admit.
+	// The following fields are set by the method admit, which authenticates the request and checks its limits.
 	tenant        *tenant // nil until authenticated
 	identity      Identity
 	endpoint      *bulkhead.EndpointSpec
@@ -144,7 +144,7 @@ func (x *exchange) reject(err *bulkhead.Error) {
 // setResultFromError sets the request's result for the metrics from the kind of err.
 func (x *exchange) setResultFromError(err *bulkhead.Error) {
 	if x.result != resultCompleted {
-		return // the result was set earlier
+		return // The request's result for the metrics has already been set.
 	}
 	switch err.Kind {
 	case bulkhead.Unauthenticated:

@@ -117,7 +117,7 @@ func TestConnectionLimitIsEnforcedPerTenant(t *testing.T) {
 	if res := ask(c, acme, 429); !res.Close {
 		t.Error("a connection over the cap stays open")
 	}
-	ask(b, globex, 200) // The connection now counts for globex.
+	ask(b, globex, 200) // The connection now counts against the connection limit of the tenant globex.
 	ask(r.dial(t), acme, 200)
 	ask(b, acme, 429)
 	a.Close()
@@ -135,7 +135,7 @@ func TestUnauthenticatedConnectionsAreLimitedPerAddress(t *testing.T) {
 			t.Fatalf("%d %s", res.StatusCode, body)
 		}
 	}
-	ask() // The connection no longer counts for its address.
+	ask() // Once authenticated, the connection no longer counts against the limit of its IP address.
 	for range 3 {
 		r.dial(t)
 	}
@@ -173,7 +173,8 @@ func TestBufferedBytesAreLimitedPerTenant(t *testing.T) {
 	w.readResponse()
 }
 
-// This covers stalled headers of a first and of a later request, and stalled bodies.
+// A client that stops sending gets status 408, whether it stops in the headers of a connection's first request, in
+// those of a later request, or in a body.
 func TestStalledRequestsGet408(t *testing.T) {
 	t.Parallel()
 	r := newTestGateway(t, func(c *Config) {

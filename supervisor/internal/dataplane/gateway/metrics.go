@@ -31,8 +31,8 @@ func (r requestResult) String() string {
 		"cancelled", "slow_client"}[r]
 }
 
-// metrics holds the gateway's metrics. The number of label values is bounded: tenants
-// come from valid credentials only, results from the list above.
+// metrics holds the gateway's metrics. The number of label values is bounded: tenant labels
+// come only from valid credentials, and result labels from the requestResult constants.
 type metrics struct {
 	requests           *prometheus.CounterVec
 	bytes              *prometheus.CounterVec
@@ -89,7 +89,8 @@ func (m *metrics) registerGauges(t *tenant) {
 		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.delayedRejections,
 		"buffered_bytes": &t.bufferedBytes,
 	} {
-		// A second registration of the same tenant cannot happen: LoadOrStore has one winner.
+		// A tenant's gauges are never registered twice, because only the goroutine that adds the tenant to
+		// Gateway.tenants calls this.
 		m.registry.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "bulkhead", Subsystem: "gateway", Name: name,
 			Help:        "Current use of a per-tenant gateway limit.",

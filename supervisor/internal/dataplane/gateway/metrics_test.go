@@ -23,7 +23,8 @@ func TestRequestsAreCountedAndLoggedWithoutSecrets(t *testing.T) {
 	r.workers.start("acme", echo)
 	r.roundTrip(t, post("/v1/completions?secret=query", "secret prompt"))
 	r.roundTrip(t, get("/v1/models", "x-api-key: secret-wrong-key"))
-	r.roundTrip(t, strings.Replace(post("/v1/completions", "secret prompt"), acmeKey, globexKey, 1)) // no worker
+	// The tenant globex has no running worker.
+	r.roundTrip(t, strings.Replace(post("/v1/completions", "secret prompt"), acmeKey, globexKey, 1))
 	testbed.Eventually(t, "three requests to be counted", func() bool {
 		return r.countRequests("acme", resultCompleted) == 1 && r.countRequests("", resultRefusedAuth) == 1 && r.countRequests("globex", resultNoWorker) == 1
 	})

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// connTracker tracks where one client connection is counted: at its source address until a
-// request is authenticated, then at the tenant of its latest authenticated request. It
+// connTracker tracks against whose connection limit one client connection counts: that of its source address until a
+// request is authenticated, then that of the tenant of its latest authenticated request. It
 // is safe for concurrent use, because an HTTP/2 connection has many requests at once.
 type connTracker struct {
 	ipLimiter *ipLimiter
@@ -32,7 +32,7 @@ const (
 )
 
 // recordReset counts a stream that the client reset. It reports whether the connection must
-// be closed for too many resets. streams is the maximum of concurrent streams.
+// be closed for too many resets. streams is the limit on concurrent HTTP/2 streams per connection.
 func (p *connTracker) recordReset(streams int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

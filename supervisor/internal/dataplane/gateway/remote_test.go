@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// fakeRemoteWorker is a worker on another node: it has epoch 0 and one connection per request.
+// fakeRemoteWorker is a worker on another node: it reports the generation number (epoch) 0, which marks a worker
+// as remote, and has one connection per request.
 type fakeRemoteWorker struct {
 	owner *fakeWorkers
 	dial  func() (net.Conn, error)

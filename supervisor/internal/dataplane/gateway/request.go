@@ -70,9 +70,9 @@ func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 	return b, nil
 }
 
-// decodeTag returns the text of a tag in UTF-8. A value in another encoding is read as
-// Latin-1, as browsers and Node.js send names; invisible characters beyond ASCII are left
-// out. ok is false for control characters and for more than maxTagChars characters.
+// decodeTag returns the value of a tag header, with which a client names the feature or end user of a request, in
+// UTF-8. A value in another encoding is read as Latin-1, as browsers and Node.js send names; invisible characters
+// beyond ASCII are left out. ok is false for control characters and for more than maxTagChars characters.
 func decodeTag(v string) (tag string, ok bool) {
 	if !utf8.ValidString(v) {
 		latin := make([]rune, len(v))
@@ -103,7 +103,7 @@ func appendField(b []byte, name, value string) []byte {
 	return append(b, "\r\n"...)
 }
 
-// appendFraming appends the framing header and the empty line that ends the headers.
+// appendFraming appends the Content-Length or Transfer-Encoding header and the empty line that ends the headers.
 // length is the body's length in bytes; a negative length means a chunked body.
 func appendFraming(b []byte, length int64) []byte {
 	if length < 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// The next worker receives the request marked as resent: with its body if the gateway could buffer
-// it, and without a body otherwise.
+// After a worker dies, its replacement receives the request with a header that marks it as a retry: with its body
+// if the gateway could buffer it, and without a body otherwise.
 func TestRequestIsResentIfWorkerDiesBeforeResponding(t *testing.T) {
 	for name, row := range map[string]struct {
 		size    int

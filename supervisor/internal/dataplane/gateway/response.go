@@ -52,8 +52,8 @@ func (resp *workerResponse) fill() error {
 	return err
 }
 
-// grow replaces buf by a larger buffer. It returns false if buf is the larger buffer
-// already.
+// grow replaces buf by a larger buffer. It returns false if buf has already been
+// enlarged.
 func (resp *workerResponse) grow() bool {
 	if len(resp.buf) > smallBufferBytes {
 		return false

@@ -45,8 +45,8 @@ func cleanPath(raw string) (path string, firstEscape int, err *bulkhead.Error) {
 }
 
 // findEndpoint returns the endpoint for a path from cleanPath, or nil if none matches. It also
-// returns the path to send to the worker, which is the same under every prefix. Percent escapes
-// are allowed only in the resource ID, so firstEscape must not lie before it.
+// returns the path to send to the worker, which is the same whether or not the client used a prefix such as
+// /openai. Percent escapes are allowed only in the resource ID, so firstEscape must not lie before it.
 func findEndpoint(path string, firstEscape int) (*bulkhead.EndpointSpec, string) {
 	prefix, fullLen := "", len(path)
 	for _, p := range [...]string{openAIPrefix, anthropicPrefix} {

@@ -18,7 +18,7 @@ type bodyWriter struct {
 	isEventStream bool
 	errorWriter   sse.ErrorWriter
 
-	partialLine []byte  // the unfinished line
+	partialLine []byte  // the start of an event stream line that is held back until its end arrives
 	lastBytes   [2]byte // last bytes written
 	midLine     bool    // a line longer than maxPartialLineBytes was written in part
 }
@@ -74,8 +74,8 @@ func (b *bodyWriter) flush() {
 	}
 }
 
-// end writes the line that is held back. net/http flushes the end of the response
-// itself.
+// end finishes the body by writing any incomplete last line that was held back. net/http flushes the end of the
+// response itself.
 func (b *bodyWriter) end() {
 	if len(b.partialLine) > 0 {
 		b.writeRaw(b.partialLine)

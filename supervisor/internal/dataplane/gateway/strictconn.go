@@ -37,7 +37,8 @@ type strictConn struct {
 
 	// Owned by the caller of Read.
 	framingParser
-	buf                      []byte          // pooled; nil while it would be empty
+	// Bytes received but not yet returned by Read; taken from pool, and nil if there are none.
+	buf                      []byte
 	readOffset, validEnd     int             // Read returns buf[readOffset:validEnd] next; the rest is not validated yet
 	oneByte                  [1]byte         // read buffer of an idle connection
 	rejection                *bulkhead.Error // first validation error, if any
@@ -85,8 +86,8 @@ func (c *strictConn) Read(p []byte) (int, error) {
 // to the end may call it.
 func (c *strictConn) messageComplete() bool { return c.phase == inHeaders }
 
-// fill reads once from the client. It returns n > 0 if it has checked n bytes in p
-// directly; other bytes are stored in buf.
+// fill reads once from the client. It returns the number of bytes that it has read directly into p
+// and validated. Any other bytes that it has read are stored in c.buf.
 func (c *strictConn) fill(p []byte) (int, error) {
 	switch {
 	case len(c.buf) > c.validEnd:
@@ -126,7 +127,7 @@ func (c *strictConn) readMoreHeaders(idle bool) error {
 		c.rejection = errHeaderTimeout
 	}
 	if n > 0 {
-		return nil // the next read returns a permanent error again
+		return nil // If the error is permanent, the next read returns it again.
 	}
 	return err
 }

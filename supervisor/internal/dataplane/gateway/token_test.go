@@ -206,7 +206,7 @@ func TestStaleKeyTableReturns503ForUserOfSuspendedTenant(t *testing.T) {
 	}
 }
 
-// Valid tokens and keys from the same address keep working.
+// An address that sends too many invalid tokens is rate-limited, but its valid tokens and API keys keep working.
 func TestInvalidTokensAreRateLimitedPerAddress(t *testing.T) {
 	m := testUser()
 	p := &fakeTokens{err: errBadToken, identityByToken: map[string]Identity{token: {Tenant: "acme", Key: userKeyID, User: m, ExpiresAt: m.ExpiresAt}}}
@@ -240,7 +240,8 @@ func TestJWTIsRejectedAsUnknownAPIKeyWithoutIdentityProvider(t *testing.T) {
 	}
 }
 
-// Headers such as X-Forwarded-For from an untrusted client have no effect.
+// An API key that is restricted to certain IP ranges is rejected from other addresses, even if the client forges a
+// header such as X-Forwarded-For.
 func TestKeyIsRejectedOutsideItsSourceRanges(t *testing.T) {
 	refused := new(authFailures)
 	r := newTestGateway(t, func(c *Config) { c.OnAuthFailure = refused.add })

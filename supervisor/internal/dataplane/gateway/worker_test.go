@@ -104,7 +104,7 @@ type acquireFunc func() error
 
 func (f acquireFunc) Acquire(context.Context, AcquireRequest) (Worker, error) { return nil, f() }
 
-// The client disconnects in each phase of the request.
+// The request to the worker is canceled when the client disconnects, in whichever phase of the request that happens.
 func TestClientDisconnectCancelsWorkerRequest(t *testing.T) {
 	r := newTestGateway(t, nil)
 	entered, gone := make(chan struct{}), make(chan struct{})

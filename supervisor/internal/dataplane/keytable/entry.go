@@ -67,8 +67,9 @@ func parsePrefixes(cidrs []string) []netip.Prefix {
 type TenantRoute struct {
 	ID bulkhead.TenantID
 
-	status           atomic.Pointer[tenantStatus]
-	placementChanged chan struct{} // closed when the placement changes; protected by Table.mu
+	status atomic.Pointer[tenantStatus]
+	// Closed when the tenant's node, worker or suspension changes; protected by Table.mu.
+	placementChanged chan struct{}
 }
 
 // tenantStatus is an immutable snapshot of a tenant's record in the cluster state.
@@ -106,7 +107,8 @@ func (r *TenantRoute) Rev() uint64 { return r.status.Load().rev }
 // Placement returns a consistent snapshot of where the tenant's worker runs.
 func (r *TenantRoute) Placement() Placement { return r.status.Load().placement }
 
-// setStatus replaces the tenant's status and signals a changed placement. The caller holds Table.mu.
+// setStatus replaces the tenant's status and wakes the goroutines that wait on Placement.Changed if the tenant's
+// node, worker or suspension has changed. The caller holds Table.mu.
 func (r *TenantRoute) setStatus(next *tenantStatus) {
 	old := r.status.Load()
 	if old != nil && old.placement.equal(&next.placement) {

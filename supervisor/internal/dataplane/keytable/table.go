@@ -14,10 +14,11 @@ import (
 type Table struct {
 	slots atomic.Pointer[slotArray]
 
-	mu        sync.Mutex                                         // held by Sync; readers never take it
-	view      *state.View                                        // state that the table mirrors; nil before the first Sync
-	usedSlots int                                                // number of occupied slots in the hash table
-	tenants   atomic.Pointer[map[bulkhead.TenantID]*TenantRoute] // copied on write
+	mu        sync.Mutex  // held by Sync; readers never take it
+	view      *state.View // state that the table mirrors; nil before the first Sync
+	usedSlots int         // number of occupied slots in the hash table
+	// Status and node of each tenant; the map is copied on write.
+	tenants atomic.Pointer[map[bulkhead.TenantID]*TenantRoute]
 
 	raftIndex atomic.Uint64 // Raft index of the mirrored state
 	changes   broadcaster
@@ -41,7 +42,8 @@ func NewTable() *Table {
 	return t
 }
 
-// newSlots returns a table that is at most half full with 2*n entries.
+// newSlots returns an empty hash table for n keys, with room for their number to double before it is more than
+// half full.
 func newSlots(n int) *slotArray {
 	size := minSlots
 	for size < 4*n {

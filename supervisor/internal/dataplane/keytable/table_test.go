@@ -179,7 +179,7 @@ func TestIncrementalSyncMatchesFullRebuild(t *testing.T) {
 	}
 }
 
-// The slot is chosen by the first 8 bytes of the hash, but all 32 must match.
+// A key's position in the hash table depends on the first 8 bytes of its SHA-256, but a lookup must match all 32.
 func TestLookupComparesTheWholeHash(t *testing.T) {
 	table := NewTable()
 	e := &Entry{KeyID: "k1", hash: hashOf("k1")}
@@ -204,7 +204,7 @@ func TestTableIsRebuiltAfterStateRestore(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	m.apply(tenantObjects("acme"))
 	m.apply(createKey("acme", "k1"))
-	for range 2 { // Bring both states to the same index.
+	for range 2 { // Bring the two state machines to the same Raft index.
 		m.apply(&command.SetSuspended{Tenant: "acme"})
 	}
 	table.Sync(m.st)

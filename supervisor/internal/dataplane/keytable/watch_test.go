@@ -32,7 +32,7 @@ func TestWatchersAreNotifiedWhenTenantNodeOrWorkerChanges(t *testing.T) {
 	steps := []struct {
 		name string
 		cmd  command.Command
-		want Placement // Changed is ignored.
+		want Placement // the expected placement; its field Changed is not compared
 	}{
 		{"cluster", &command.InitCluster{ID: "c1", CACert: []byte("c"), CAKey: []byte("k"),
 			Node: command.Node{ID: "n1", Addr: "h:1", Level: 1, DiskID: "d1"}}, Placement{Assigned: "n1"}},

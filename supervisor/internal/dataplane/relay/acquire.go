@@ -93,7 +93,7 @@ type workerLookup struct {
 	waitCounts  *waitCounts   // the tenant's counters while this request is waiting; otherwise nil
 }
 
-// tryAcquire makes one attempt to acquire the worker, on the node to which the state assigns
+// tryAcquire makes one attempt to acquire the worker, on the node to which the cluster state assigns
 // the tenant.
 func (l *workerLookup) tryAcquire(ctx context.Context, placement *keytable.Placement) (acquiredWorker, error) {
 	r := l.router

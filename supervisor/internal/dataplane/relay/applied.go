@@ -20,7 +20,7 @@ type waitAppliedRequest struct {
 	Tenants []bulkhead.TenantID `json:"tenants,omitempty"` // tenants whose workers must apply the change; empty means all
 }
 
-// waitAppliedResponse is the response of MethodApplied: the index that the node has applied.
+// waitAppliedResponse is the response of MethodApplied: the Raft index that the called node has applied.
 type waitAppliedResponse struct {
 	Index uint64 `json:"index"`
 }
@@ -77,7 +77,7 @@ func (r *Router) ServeApplied(ctx context.Context, _ string, raw json.RawMessage
 	return waitAppliedResponse{Index: r.cfg.Table.Index()}, nil
 }
 
-// waitAppliedLocal waits until the change is in effect on this node.
+// waitAppliedLocal waits until the configuration change at the Raft index in req is in effect on this node.
 func (r *Router) waitAppliedLocal(ctx context.Context, req *waitAppliedRequest) error {
 	if err := r.cfg.Table.Wait(ctx, req.Index); err != nil {
 		return err
@@ -94,8 +94,8 @@ func (r *Router) waitAppliedLocal(ctx context.Context, req *waitAppliedRequest) 
 	return nil
 }
 
-// waitAppliedRemote waits until node confirms that the change is in effect, or until its lease has
-// expired.
+// waitAppliedRemote waits until node confirms that the configuration change in req is in effect, or until its
+// lease (its time-limited right to serve tenants) has expired.
 func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *waitAppliedRequest) error {
 	callCtx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup

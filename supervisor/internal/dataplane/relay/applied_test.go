@@ -22,7 +22,7 @@ func (c *cluster) startWaitApplied(ctx context.Context) <-chan error {
 	return done
 }
 
-// expectPending fails the test if done receives a result within two retries.
+// expectPending fails the test if done receives a result within the time that WaitApplied needs for two retries.
 func expectPending(t *testing.T, done <-chan error) {
 	t.Helper()
 	select {
@@ -78,7 +78,8 @@ func TestConfigChangeIsConfirmedOnlyAfterWorkersApplyIt(t *testing.T) {
 	}
 }
 
-// If the node comes back before its lease expires, its confirmation ends the wait.
+// Waiting for a configuration change to take effect on an unreachable node ends when the node's lease (its
+// time-limited right to serve tenants) expires, or when the node returns and confirms the change.
 func TestConfigChangeWaitsUntilLeaseOfUnreachableNodeExpires(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)

@@ -58,7 +58,8 @@ func testClientDisconnect(t *testing.T, network testNetwork) {
 	}
 }
 
-// The client disconnects while the tenant moves, and while its worker starts on another node.
+// The client disconnects while the tenant is being reassigned to another node, and while its worker starts on
+// another node.
 func TestRequestOfClientThatDisconnectsWhileWaitingReachesNoWorker(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
@@ -118,7 +119,8 @@ func testSlowReader(t *testing.T, network testNetwork) {
 			c.nodes["n2"].roundTrip(t, post("globex", "x"), 200, "n1 ")
 		}
 	}
-	// Each stream can buffer a few MiB in the sockets of two hops, the window and the copy buffers.
+	// Each stream can buffer a few MiB in the sockets of two hops, in the yamux flow control window and in the
+	// copy buffers.
 	if n := written.Load(); n > int64(len(stuck))*32<<20 {
 		t.Errorf("%d MiB were taken for %d clients that read nothing", n>>20, len(stuck))
 	}

@@ -65,8 +65,8 @@ type node struct {
 	gateway      *gateway.Gateway
 	addr         string
 	workers      *fakeWorkers
-	lagging      atomic.Bool   // the key table is not updated
-	hasLease     atomic.Bool   // the node holds its lease
+	lagging      atomic.Bool   // if true, the node's table of API keys misses new cluster changes
+	hasLease     atomic.Bool   // the node holds its lease, the time-limited right to serve tenants
 	leaseExpired chan struct{} // closed to make WaitLeaseExpired return for this node
 	reg          *prometheus.Registry
 }
@@ -252,7 +252,7 @@ func (k *tableKeys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
 
 func (k *tableKeys) Ready() bool { return k.ready.Load() }
 
-// client is one client connection.
+// client is a raw HTTP connection from a test client to a node's gateway.
 type client struct {
 	net.Conn
 	tb testing.TB

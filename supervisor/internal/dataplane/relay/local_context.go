@@ -18,11 +18,11 @@ type localAcquireContext struct {
 	node            string
 
 	once   sync.Once
-	active context.Context    // set by start
-	cancel context.CancelFunc // set by start
+	active context.Context    // the context to which Done and Err delegate; set by start
+	cancel context.CancelFunc // cancels active; set by start
 }
 
-// start creates the context that does the work.
+// start creates c.active, the real cancelable context to which Done and Err delegate.
 func (c *localAcquireContext) start() {
 	bounded, stopTimer := c.Context, func() {}
 	if !c.deadline.IsZero() {

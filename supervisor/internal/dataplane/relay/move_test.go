@@ -23,7 +23,8 @@ func (n *node) waitForQueuedRequests(t *testing.T, calls int64) {
 	testbed.Eventually(t, "requests to be waiting", func() bool { return n.router.metrics.waitingRequests.Load() == calls })
 }
 
-// While the tenant is unassigned, its requests wait. The node that gets the tenant serves them all.
+// While no node is assigned to run the tenant's worker, its requests wait. The node that is assigned next serves
+// them all.
 func TestRequestsWaitWhileTenantMovesToAnotherNode(t *testing.T) {
 	runOverTLSAndPlainNetworks(t, testRequestsWaitWhileTenantMoves)
 }
@@ -351,8 +352,8 @@ func TestRequestTimesOutIfTenantNodeNeverAppliesLatestConfig(t *testing.T) {
 	c.nodes["n2"].roundTrip(t, postWith("bh_fresh_0123456789abcdefghijklmnopqrstuvwx", "x"), 503, "tenant_unavailable")
 }
 
-// A node without a lease runs no requests itself. It still relays requests with known keys to other nodes, and
-// responds to unknown keys with 503 instead of 401.
+// A node without a lease (the time-limited right to serve tenants) runs no requests itself. It still relays
+// requests with known keys to other nodes, and responds to unknown keys with 503 instead of 401.
 func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	c.nodes["n1"].roundTrip(t, post("acme", "x"), 200, "n1 ")

@@ -60,11 +60,11 @@ type inboundStream struct {
 	workerConns chan net.Conn // passes the worker connection to copyToWorker; closed if there is none
 
 	mu                sync.Mutex // serializes the writing of connectResponse messages
-	finalResponseSent bool       // the final response has been sent
+	finalResponseSent bool       // the last connectResponse, which is not a keepalive, has been sent
 }
 
-// run acquires the worker, sends the final response, and copies bytes from the worker to the
-// ingress node.
+// run acquires the worker, sends the final connectResponse, and copies bytes from the worker to the
+// node that relayed the request (the ingress node).
 func (s *inboundStream) run(ctx context.Context) error {
 	keepalive := s.startKeepalive()
 	worker, done, epoch, err := s.openWorker(ctx)
@@ -246,7 +246,8 @@ func (s *inboundStream) startKeepalive() *time.Timer {
 	return t
 }
 
-// respond sends a response to the ingress node. It does nothing after the final response.
+// respond sends resp to the node that relayed the request. It does nothing once a response other than a keepalive
+// has been sent.
 func (s *inboundStream) respond(resp *connectResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

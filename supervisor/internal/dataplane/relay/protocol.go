@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 )
 
-// maxMessageBytes is the maximum size of a message's JSON in bytes.
+// maxMessageBytes is the maximum size in bytes of a JSON-encoded connectRequest or connectResponse between two nodes.
 const maxMessageBytes = 8 << 10
 
 // connectRequest is the first message on a stream to the node that runs a tenant's worker (the owner). Unknown
@@ -21,7 +21,7 @@ type connectRequest struct {
 	Query bool `json:"query,omitempty"`
 }
 
-// Values of connectResponse.State.
+// The values of connectResponse.State, with which the tenant's node answers a request to connect to its worker.
 const (
 	stateWorkerStarting    = "starting"    // keepalive while the node starts the worker; another response follows
 	stateConnectedToWorker = "handed_over" // the stream is connected to the worker; raw bytes follow in both directions

@@ -28,8 +28,9 @@ type queryDialer struct {
 	router *Router
 	tenant bulkhead.TenantID
 
-	mu            sync.Mutex
-	initialWorker acquiredWorker // the worker that Query acquired; its stream is set to nil when it is used
+	mu sync.Mutex
+	// The worker that Query acquired; its stream field becomes nil once dial has returned that stream.
+	initialWorker acquiredWorker
 }
 
 func (d *queryDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {

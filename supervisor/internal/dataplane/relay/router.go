@@ -16,10 +16,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
 )
 
-// Names of the stream service and of the call between nodes.
+// The names under which a Router registers its stream handler and its RPC method for other nodes.
 const (
 	ServiceTenant = "tenant"        // service that connects to a tenant's worker
-	MethodApplied = "relay/applied" // call that waits until a change is in effect on the called node
+	MethodApplied = "relay/applied" // RPC that waits until a configuration change is in effect on the called node
 )
 
 // Dialer opens streams to other nodes; see cluster/streams.

@@ -17,7 +17,7 @@ const (
 	maxBackoff = 500 * time.Millisecond
 )
 
-// wait blocks until the next attempt is due: the tenant's placement has changed or the backoff has
+// wait blocks until the next attempt is due: the tenant's node or worker has changed or the backoff has
 // passed. It returns an error if the deadline has passed, ctx has ended, or too many of the
 // tenant's requests are already waiting.
 func (l *workerLookup) wait(ctx context.Context, placement *keytable.Placement, retryErr *retryableError) error {
