@@ -52,9 +52,10 @@ type Holder struct {
 	cfg             HolderConfig
 	computeLeaseEnd func(sent, responded time.Duration) time.Duration // computes the end of a granted lease; tests replace it
 
-	acquireOrLoseLock   chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
-	held                atomic.Bool           // written only while acquireOrLoseLock is held
-	deadlineNanos       atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while acquireOrLoseLock is held
+	acquireOrLoseLock chan struct{} // a mutex, held while the lease is lost or acquired, including the callbacks
+	held              atomic.Bool   // written only while acquireOrLoseLock is held
+	// end of the latest lease in nanoseconds of Clock; written only while acquireOrLoseLock is held
+	deadlineNanos       atomic.Int64
 	lastErr             atomic.Pointer[error] // error of the latest renewal
 	renewNow            chan struct{}         // signaled by RenewNow
 	lastGrantedDeadline time.Duration         // end of the latest lease that the leader granted; guarded by acquireOrLoseLock
@@ -182,7 +183,7 @@ func (h *Holder) renewOnce(ctx context.Context) error {
 	return nil
 }
 
-// withLock runs f while holding h.transitionLock.
+// withLock runs f while holding h.acquireOrLoseLock.
 func (h *Holder) withLock(f func()) {
 	h.acquireOrLoseLock <- struct{}{}
 	defer func() { <-h.acquireOrLoseLock }()

@@ -109,7 +109,7 @@ func (tr *tenantReplica) handleDamage(damage error) error {
 }
 
 // tryHandleDamage calls handleDamage when o, the sender of the journal, has found damage in its local files.
-// It does nothing if tr.mu is locked, because the goroutine that holds it may be waiting for this owner to
+// It does nothing if tr.mu is locked, because the goroutine that holds it may be waiting for o to
 // stop.
 func (tr *tenantReplica) tryHandleDamage(o *primary, damage error) {
 	o.mu.Lock()

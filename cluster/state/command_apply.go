@@ -103,7 +103,8 @@ func (t *tx) execute(env Envelope) (any, error) {
 		return nil, fmt.Errorf("cache the result of command %s: %w", env.ID, err)
 	}
 	t.commandResults = t.commandResults.add(&cachedResult{
-		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw, Tenant: t.tenantWithSecretsInResult,
+		ID: env.ID, Index: t.appliedIndex, Type: row.number, Sum: slices.Clone(env.Sum[:]), Result: raw,
+		Tenant: t.tenantWithSecretsInResult,
 	})
 	touched := t.change // copy, so that the change feed does not keep the whole tx alive
 	t.changes = t.changes.add(t.appliedIndex, &touched)

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// maximum lifetime of an API key that belongs to a user, in milliseconds
+// maxPersonalKeyLifetimeMillis is the maximum lifetime of an API key that belongs to a user, in milliseconds.
 const maxPersonalKeyLifetimeMillis = 30 * dayMillis
 
 // keyStats holds the usage statistics of one key, derived from its receipts.

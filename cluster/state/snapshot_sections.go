@@ -44,7 +44,12 @@ func sections() []sectionDef {
 			appendAuditRecord, parseAuditRecord)},
 		{13, "checkpoints", 1, jsonCodec(func(v *View) *tree[*command.Anchor] { return &v.auditCheckpoints }, auditCheckpointRecordKey)},
 		{14, "key statistics", 1, jsonCodec(func(v *View) *tree[*keyStats] { return &v.keyStats }, keyStatsRecordKey)},
-		{15, "wrapped keys", 1, jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.oneTimeKeyDeliveries }, wrappedKeyRecordKey)},
+		{
+			15,
+			"wrapped keys",
+			1,
+			jsonCodec(func(v *View) *tree[*command.CreateWrappedKey] { return &v.oneTimeKeyDeliveries }, wrappedKeyRecordKey),
+		},
 		{16, "grants", 1, jsonCodec(func(v *View) *tree[*command.AccessGrant] { return &v.logAccessGrants }, grantRecordKey)},
 		{17, "erasures", 1, jsonCodec(func(v *View) *tree[*erasure] { return &v.erasures }, erasureRecordKey)},
 		{18, "holds", 1, jsonCodec(func(v *View) *tree[*legalHold] { return &v.legalHolds }, legalHoldRecordKey)},
