@@ -75,7 +75,7 @@ func TestAuditLogRecordsChangesFailuresAndReads(t *testing.T) {
 	n.checkAuditExport("tenant/fraud")
 	n.checkAuditExport("platform")
 	n.checkUnwritableAuditLog(fraud)
-	n.checkRejectionsAreAudited()
+	n.checkRejectedOperationsAndRestartsAreAudited()
 }
 
 // checkLimitChangeAudited requires two audit records for lowering a limit from 41 to 17: the one that is
@@ -176,9 +176,9 @@ func (n *node) checkUnwritableAuditLog(key testbed.APIKey) {
 	n.mustRun("", "audit", "verify")
 }
 
-// checkRejectionsAreAudited checks that the audit log records an operation without a reason,
+// checkRejectedOperationsAndRestartsAreAudited checks that the audit log records an operation without a reason,
 // invalid credentials (aggregated by address and port), and each stop and start of the node.
-func (n *node) checkRejectionsAreAudited() {
+func (n *node) checkRejectedOperationsAndRestartsAreAudited() {
 	t := n.t
 	t.Helper()
 	const recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"

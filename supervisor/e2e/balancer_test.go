@@ -16,9 +16,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// balancerAddress is the source address of the load balancers. Each loopback address simulates a
+// loadBalancerSourceIP is the source address of the load balancers. Each loopback address simulates a
 // different machine.
-const balancerAddress = "127.0.0.9"
+const loadBalancerSourceIP = "127.0.0.9"
 
 // httpClientFrom returns a client that connects from the given source address.
 func httpClientFrom(t testing.TB, address string) *http.Client {
@@ -45,7 +45,7 @@ func sendChatVia(t testing.TB, c *http.Client, port int, key, prompt string) (in
 	return resp.StatusCode, string(b)
 }
 
-func portOf(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
+func portOfAddress(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
 
 // Behind HAProxy and nginx, the gateway uses the real client address for source-restricted keys,
 // the request log and per-address limits. Streams are not buffered, and one client's flood does
@@ -62,7 +62,7 @@ func TestClientAddressIsPreservedBehindLoadBalancers(t *testing.T) {
   option httpchk GET /readyz
   bind 127.0.0.1:%d
   server n 127.0.0.1:%s source %s send-proxy-v2 check inter 200ms
-`, port, node, balancerAddress), port)
+`, port, node, loadBalancerSourceIP), port)
 		}},
 		"HAProxy http": {"x-forwarded-for", func(t testing.TB, node string, port int) {
 			startHAProxy(t, fmt.Sprintf(`listen l
@@ -71,20 +71,20 @@ func TestClientAddressIsPreservedBehindLoadBalancers(t *testing.T) {
   option httpchk
   bind 127.0.0.1:%d
   server n 127.0.0.1:%s source %s check inter 200ms
-`, port, node, balancerAddress), port)
+`, port, node, loadBalancerSourceIP), port)
 		}},
 		"nginx": {"x-forwarded-for", func(t testing.TB, node string, port int) {
 			startNginx(t, fmt.Sprintf(`server {
   listen 127.0.0.1:%d;
   location / { proxy_pass http://127.0.0.1:%s; proxy_bind %s; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; }
 }
-`, port, node, balancerAddress), port)
+`, port, node, loadBalancerSourceIP), port)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := startServer(t, fmt.Sprintf("balancer: {addresses: [%s/32], client: %s}", balancerAddress, mode.client))
+			n := startServer(t, fmt.Sprintf("balancer: {addresses: [%s/32], client: %s}", loadBalancerSourceIP, mode.client))
 			port, upstream := freePort(t), startUpstream(t)
-			mode.start(t, portOf(n.URL), port)
+			mode.start(t, portOfAddress(n.URL), port)
 			blue, red := n.createTenant("blue", "{}", upstream), n.createTenant("red", "{}", upstream)
 			bound := n.createKey("blue", "prod", "--source", "127.0.0.7/32")
 			unaffected := httpClientFrom(t, "127.0.0.7")
@@ -100,12 +100,12 @@ func TestClientAddressIsPreservedBehindLoadBalancers(t *testing.T) {
 				}
 			}
 			log := n.mustRun("", "logs", "--tenant", "blue", "-o", "json")
-			if !strings.Contains(log, `"client":"127.0.0.7"`) || strings.Contains(log, balancerAddress) {
+			if !strings.Contains(log, `"client":"127.0.0.7"`) || strings.Contains(log, loadBalancerSourceIP) {
 				t.Errorf("the log does not have the client's address: %s", log)
 			}
 
 			via := newClientOnlyNode(t, fmt.Sprint("http://127.0.0.1:", port))
-			s := via.openStream(blue.Key, chatBody("[[up gate=events]]", streamField(true)))
+			s := via.openStream(blue.Key, chatBody("[[up gate=events]]", streamJSONField(true)))
 			if _, ok := s.nextEvent(); !ok {
 				t.Error("the first event was buffered")
 			}
@@ -177,7 +177,7 @@ func TestRollingRestartBehindLoadBalancerFailsNoRequest(t *testing.T) {
 	defer clients.Wait()
 	for i := range 3 {
 		key := c.nodes[0].createTenant(fmt.Sprint("team-", i), "{}", upstream)
-		for kind, body := range map[string]string{"plain": chatBody("x"), "stream": chatBody("x", streamField(true))} {
+		for kind, body := range map[string]string{"plain": chatBody("x"), "stream": chatBody("x", streamJSONField(true))} {
 			for _, connection := range []string{"keep-alive", "close"} {
 				clients.Go(func() {
 					for {

@@ -17,7 +17,7 @@ import (
 
 // A key created through one node works on all nodes at once. A key revoked through one node is
 // rejected by all nodes before the command returns.
-func TestKeyChangesTakeEffectOnEveryNode(t *testing.T) {
+func TestCreatingOrRevokingAPIKeyTakesEffectOnEveryNode(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{}", upstream)
@@ -78,7 +78,7 @@ func TestTenantFailsOverWhenItsNodeDies(t *testing.T) {
 	tr.stop()
 	upstream.Gate("neighbor").Release()
 	s.requireComplete()
-	for _, o := range tr.otherOutcomes {
+	for _, o := range tr.otherFailures {
 		if !strings.HasPrefix(o, "503 ") {
 			t.Errorf("unexpected outcome %s", o)
 		}
@@ -113,7 +113,7 @@ func (c *cluster) checkRequestsLoggedAndBilledOnce(tenant string, tr *traffic) {
 	for _, l := range lines {
 		seen[l.RequestID]++
 	}
-	for _, id := range tr.servedIDs {
+	for _, id := range tr.servedRequestIDs {
 		if seen[id] != 1 {
 			c.t.Errorf("request %s was served and is logged %d times", id, seen[id])
 		}
@@ -146,7 +146,7 @@ func TestNodesRejoinWithNewAddresses(t *testing.T) {
 }
 
 // Requests through several nodes use up a limit exactly, even if the tenant's node dies halfway.
-func TestLimitIsExactAcrossNodesAndFailover(t *testing.T) {
+func TestTenantRequestLimitIsEnforcedExactlyAcrossNodesAndFailover(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{daily: {requests: 60}}", upstream)
@@ -158,15 +158,15 @@ func TestLimitIsExactAcrossNodesAndFailover(t *testing.T) {
 	eventually(t, "the limit is reached", func() error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
-		if !slices.ContainsFunc(tr.otherOutcomes, func(o string) bool { return strings.HasPrefix(o, "429 ") }) {
-			return fmt.Errorf("%d requests were served", len(tr.servedIDs))
+		if !slices.ContainsFunc(tr.otherFailures, func(o string) bool { return strings.HasPrefix(o, "429 ") }) {
+			return fmt.Errorf("%d requests were served", len(tr.servedRequestIDs))
 		}
 		return nil
 	})
 	tr.stop()
-	served := len(tr.servedIDs) + 1 // The 1 is the request that was sent before the background clients started.
-	if served > 60 || served+len(tr.unknownOutcomeIDs) < 60 {
-		t.Errorf("%d served and %d unknown, the limit is 60", served, len(tr.unknownOutcomeIDs))
+	served := len(tr.servedRequestIDs) + 1 // The 1 is the request that was sent before the background clients started.
+	if served > 60 || served+len(tr.unknownOutcomeRequestIDs) < 60 {
+		t.Errorf("%d served and %d unknown, the limit is 60", served, len(tr.unknownOutcomeRequestIDs))
 	}
 	if calls, _, _ := upstream.Charged(); calls > 60 {
 		t.Errorf("the upstream was called %d times", calls)

@@ -48,8 +48,8 @@ func firstSubmatches(pattern, text string) (found []string) {
 	return found
 }
 
-// checkQueryNames returns an error if a PromQL query uses a metric or a label that is not in scrape.
-func checkQueryNames(t testing.TB, scrape, query string) error {
+// checkPromQLUsesExportedNames returns an error if a PromQL query uses a metric or a label that is not in scrape.
+func checkPromQLUsesExportedNames(t testing.TB, scrape, query string) error {
 	labels := firstSubmatches(`(\w+)(?:=~?|!=)"`, query)
 	labels = append(labels, firstSubmatches(`(\w+)`, strings.Join(firstSubmatches(`(?:by \(|label_values\(\w+)(.*?)\)`, query), " "))...)
 	bare := regexp.MustCompile(`by \(.*?\)|\{.*?\}|\[.*?\]|\w+\(`).ReplaceAllString(query, " ")
@@ -75,13 +75,13 @@ func checkQueryNames(t testing.TB, scrape, query string) error {
 // Prometheus is installed, promtool must accept the metrics and every panel must have data.
 func TestDashboardAndAlertsUseExportedMetrics(t *testing.T) {
 	t.Parallel()
-	unreachableIssuer := accessConfig("http://127.0.0.1:1", roleRulesByEmail)
+	unreachableIssuer := singleSignOnConfig("http://127.0.0.1:1", roleRulesByEmail)
 	n := startCluster(t, 1, startCollector(t).nodeConfig(1)+"\n"+unreachableIssuer).runningNode()
 	key := n.createTenant("bank", "{}", startUpstream(t))
 	n.apply(`kind: PriceBook
 metadata: {name: default}
 spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000000, input: "1", output: "2"}]}`)
-	n.chat(200, key.Key, chatBody("x", streamField(true)))
+	n.chat(200, key.Key, chatBody("x", streamJSONField(true)))
 	n.chat(502, key.Key, chatBody("[[up status=500]]"))
 
 	board := fileText(t, monitoringDir+"board.json")
@@ -98,14 +98,14 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 		scrape = n.adminGet("/metrics", "").Body
 		var errs []error
 		for _, query := range queries {
-			errs = append(errs, checkQueryNames(t, scrape, query))
+			errs = append(errs, checkPromQLUsesExportedNames(t, scrape, query))
 		}
 		return errors.Join(errs...)
 	})
 	for _, wrong := range []string{
 		"rate(bulkhead_gateway_request_total[5m])", "sum by (key) (bulkhead_worker_state)", `bulkhead_worker_state{status="x"}`,
 	} {
-		if checkQueryNames(t, scrape, wrong) == nil {
+		if checkPromQLUsesExportedNames(t, scrape, wrong) == nil {
 			t.Errorf("%s passes, so the check proves nothing", wrong)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 
 // The events that `bulkhead dev --demo` announces really happen. The live dashboard `bulkhead top` shows them,
 // both in a pipe and on a terminal.
-func TestTopCommandShowsTheEventsOfDemoMode(t *testing.T) {
+func TestLiveDashboardCommandShowsTheEventsThatDemoModeAnnounces(t *testing.T) {
 	longParallelTest(t)
 	if now := time.Now().UTC(); now.Add(5*testbed.Timeout).Day() != now.Day() {
 		t.Skip("the demo's budget and the counters of top reset at midnight UTC, which is too close")

@@ -38,9 +38,9 @@ func (c *cluster) follower() *node {
 func (tr *traffic) mergedWith(more ...*traffic) *traffic {
 	sum := &traffic{}
 	for _, t := range append(more, tr) {
-		sum.servedIDs = append(sum.servedIDs, t.servedIDs...)
-		sum.unknownOutcomeIDs = append(sum.unknownOutcomeIDs, t.unknownOutcomeIDs...)
-		sum.otherOutcomes = append(sum.otherOutcomes, t.otherOutcomes...)
+		sum.servedRequestIDs = append(sum.servedRequestIDs, t.servedRequestIDs...)
+		sum.unknownOutcomeRequestIDs = append(sum.unknownOutcomeRequestIDs, t.unknownOutcomeRequestIDs...)
+		sum.otherFailures = append(sum.otherFailures, t.otherFailures...)
 	}
 	return sum
 }
@@ -123,7 +123,7 @@ func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	if slices.ContainsFunc(before, func(l testbed.LogRecord) bool { return !now[l.RequestID] }) {
 		t.Error("a request is not in the log any more")
 	}
-	if len(lateTraffic.servedIDs) == 0 || len(old.servedIDs) == 0 {
+	if len(lateTraffic.servedRequestIDs) == 0 || len(old.servedRequestIDs) == 0 {
 		t.Error("no request was served, so the test proves nothing")
 	}
 }

@@ -14,19 +14,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// canaryListener is a TCP listener that counts connections which should never be made.
-type canaryListener struct {
+// connectionCountingListener is a TCP listener that counts connections which should never be made.
+type connectionCountingListener struct {
 	url       string
 	connCount atomic.Int64
 }
 
-func (c *canaryListener) connections() int64 { return c.connCount.Load() }
+func (c *connectionCountingListener) connections() int64 { return c.connCount.Load() }
 
-func listenCanary(t *testing.T) *canaryListener {
+func listenAndCountConnections(t *testing.T) *connectionCountingListener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	requireNoError(t, err)
-	c := &canaryListener{url: "http://" + l.Addr().String()}
+	c := &connectionCountingListener{url: "http://" + l.Addr().String()}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -47,7 +47,7 @@ func listenCanary(t *testing.T) *canaryListener {
 // The error reveals nothing about the network.
 func TestPrivateProviderAddressesAreNotDialed(t *testing.T) {
 	t.Parallel()
-	n, canary := startDevNode(t), listenCanary(t)
+	n, canary := startDevNode(t), listenAndCountConnections(t)
 	key := n.createTenant("bank", "{}", nil)
 	port := canary.url[strings.LastIndexByte(canary.url, ':')+1:]
 	dialed := 0
@@ -101,7 +101,7 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 func TestUpstreamRedirectsAreNotFollowed(t *testing.T) {
 	t.Parallel()
 	n, tenant := sharedDevNode(t)
-	upstream, canary := startUpstream(t), listenCanary(t)
+	upstream, canary := startUpstream(t), listenAndCountConnections(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-secret"}
 	key := n.createTenant(tenant, "{}", nil)
 	n.addProvider(tenant, "up", upstream, ", credential: {env: UPSTREAM_KEY}")
@@ -138,7 +138,7 @@ func TestUpstreamWithUntrustedCertificateGetsNoRequest(t *testing.T) {
 
 // A request fails over when its target is unreachable, and also when the target may already have
 // charged for it. In that case both attempts are billed.
-func TestRequestFailsOverToNextTarget(t *testing.T) {
+func TestRequestFailsOverToNextProviderOfItsRoute(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)

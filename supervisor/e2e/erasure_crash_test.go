@@ -23,10 +23,10 @@ import (
 func TestTenantErasureResumesAfterCrashes(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
-	n.CLIEnv = []string{"UPSTREAM_KEY=" + erasedCredential}
+	n.CLIEnv = []string{"UPSTREAM_KEY=" + erasedTenantCredential}
 	key := n.createTenant("fraud", "{}", nil)
 	n.addProvider("fraud", "up", upstream, ", credential: {env: UPSTREAM_KEY}")
-	served := n.chat(200, key.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedUser)
+	served := n.chat(200, key.Key, chatBody(erasedTenantPrompt), "X-Bulkhead-User", erasedTenantEndUser)
 	n.waitForUsage("fraud", 1)
 	owner, err := age.GenerateX25519Identity()
 	requireNoError(t, err)
@@ -100,7 +100,7 @@ func TestTenantErasureDoesNotFinishWhileANodeIsDown(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("fraud", "{}", upstream)
-	c.nodes[0].chat(200, key.Key, chatBody(erasedPrompt))
+	c.nodes[0].chat(200, key.Key, chatBody(erasedTenantPrompt))
 	c.nodes[0].waitForUsage("fraud", 1)
 	absent := c.otherNodes(c.workerNode("fraud"))[0]
 	absent.kill()
@@ -137,7 +137,7 @@ func TestTenantErasureDoesNotFinishWhileANodeIsDown(t *testing.T) {
 func (n *node) killAndRestart() {
 	n.t.Helper()
 	n.kill()
-	n.checkNoLeaks()
+	n.checkNoLeakedResources()
 	n.start()
 }
 
@@ -218,7 +218,7 @@ func (n *node) checkTenantExport(file string, owner age.Identity, request, key s
 		}
 	}
 	for name, text := range content {
-		for _, secret := range []string{key, erasedCredential, erasedPrompt} {
+		for _, secret := range []string{key, erasedTenantCredential, erasedTenantPrompt} {
 			if strings.Contains(text, secret) {
 				t.Errorf("%q is in %s of the archive", secret, name)
 			}

@@ -32,10 +32,10 @@ type erasureListEntry struct {
 
 // Distinctive values that must disappear when their tenant is erased.
 const (
-	erasedCredential = "sk-canary-erased-credential-41c7"
-	erasedPrompt     = "canary prompt of a team that leaves 9be2"
-	erasedUser       = "canary.person.77d0@fraud.example"
-	erasedFeatureTag = "canary-feature-c3a9"
+	erasedTenantCredential = "sk-canary-erased-credential-41c7"
+	erasedTenantPrompt     = "canary prompt of a team that leaves 9be2"
+	erasedTenantEndUser    = "canary.person.77d0@fraud.example"
+	erasedTenantFeatureTag = "canary-feature-c3a9"
 )
 
 // Deleting a tenant revokes its keys on all nodes without affecting another tenant. Its bill and
@@ -46,11 +46,11 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	first := c.nodes[0]
-	first.CLIEnv = []string{"UPSTREAM_KEY=" + erasedCredential}
+	first.CLIEnv = []string{"UPSTREAM_KEY=" + erasedTenantCredential}
 	fraud, risk := first.createTenant("fraud", "{}", nil), first.createTenant("risk", "{}", upstream)
 	first.addProvider("fraud", "up", upstream, ", credential: {env: UPSTREAM_KEY}")
 	for _, n := range c.nodes {
-		n.chat(200, fraud.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedUser, "X-Bulkhead-Feature", erasedFeatureTag)
+		n.chat(200, fraud.Key, chatBody(erasedTenantPrompt), "X-Bulkhead-User", erasedTenantEndUser, "X-Bulkhead-Feature", erasedTenantFeatureTag)
 		n.chat(200, risk.Key, chatBody("x"))
 	}
 	bill := first.waitForUsage("fraud", 3)
@@ -107,7 +107,7 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 		t.Errorf("after the erasure: %s", trace)
 	}
 
-	c.checkRestoreErasesAgain(backup, fraud, end.Erasure.ID)
+	c.checkErasedTenantIsErasedAgainAfterRestore(backup, fraud, end.Erasure.ID)
 	c.nodes[1].chat(200, risk.Key, chatBody("x"))
 	requireNoError(t, os.Remove(backup))
 	for _, n := range c.nodes {
@@ -119,10 +119,10 @@ func TestErasureLeavesNoTenantDataOnDisk(t *testing.T) {
 	}
 }
 
-// checkRestoreErasesAgain restores the journal of the erased tenant "fraud", and a snapshot that has
+// checkErasedTenantIsErasedAgainAfterRestore restores the journal of the erased tenant "fraud", and a snapshot that has
 // its key and its wrapped data key. A second erasure must follow, and neither the key nor the log
 // may be usable meanwhile.
-func (c *cluster) checkRestoreErasesAgain(snapshot string, key testbed.APIKey, firstErasureID string) {
+func (c *cluster) checkErasedTenantIsErasedAgainAfterRestore(snapshot string, key testbed.APIKey, firstErasureID string) {
 	t := c.t
 	t.Helper()
 	first := c.nodes[0]
@@ -203,10 +203,10 @@ func (c *cluster) valuesThatErasureMustRemove(key, backup string) map[string][]b
 	sum := sha256.Sum256([]byte(key))
 	out := map[string][]byte{
 		"key":                         []byte(key),
-		"credential":                  []byte(erasedCredential),
-		"prompt":                      []byte(erasedPrompt),
-		"user":                        []byte(erasedUser),
-		"feature":                     []byte(erasedFeatureTag),
+		"credential":                  []byte(erasedTenantCredential),
+		"prompt":                      []byte(erasedTenantPrompt),
+		"user":                        []byte(erasedTenantEndUser),
+		"feature":                     []byte(erasedTenantFeatureTag),
 		"SHA-256 of the key (raw)":    sum[:],
 		"SHA-256 of the key (hex)":    []byte(hex.EncodeToString(sum[:])),
 		"SHA-256 of the key (base64)": []byte(base64.StdEncoding.EncodeToString(sum[:])),

@@ -118,7 +118,7 @@ func TestUploadFloodOnSlowLinkDoesNotDisruptNodesOrOtherTenants(t *testing.T) {
 	for name, tr := range unaffected {
 		tr.stop()
 		if bad := tr.failures(); len(bad) > 0 {
-			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.servedIDs), bad[0])
+			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.servedRequestIDs), bad[0])
 		}
 		if pid := c.workerNode(name).requireSingleProcess(testbed.WorkerTitle + name); pid != workers[name] {
 			t.Errorf("%s: its worker was restarted", name)

@@ -153,7 +153,7 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 	provider("direct", map[string]any{"proxy": "direct"})
 	for _, name := range []string{"right", "direct"} {
 		n.chat(200, key.Key, chatBodyFor(name, "x"))
-		s := n.openStream(key.Key, chatBodyFor(name, "x", streamField(true)))
+		s := n.openStream(key.Key, chatBodyFor(name, "x", streamJSONField(true)))
 		s.requireComplete()
 	}
 	if calls := len(upstream.Calls()); calls != 4 {

@@ -138,16 +138,18 @@ func (c *cluster) otherNodes(except *node) []*node {
 // traffic is a set of background clients that send one request after another and record the
 // outcomes.
 type traffic struct {
-	mu                sync.Mutex
-	servedIDs         []string // IDs of requests with a complete 200 response
-	unknownOutcomeIDs []string // IDs of requests with status 502, whose upstream outcome is unknown
-	otherOutcomes     []string // descriptions of all other outcomes
-	stopped           chan struct{}
-	clients           sync.WaitGroup
+	mu                       sync.Mutex
+	servedRequestIDs         []string // IDs of requests with a complete 200 response
+	unknownOutcomeRequestIDs []string // IDs of requests with status 502, whose upstream outcome is unknown
+	otherFailures            []string // descriptions of all other outcomes
+	stopped                  chan struct{}
+	clients                  sync.WaitGroup
 }
 
 // failures lists the requests that were not served. The clients must have stopped.
-func (tr *traffic) failures() []string { return slices.Concat(tr.unknownOutcomeIDs, tr.otherOutcomes) }
+func (tr *traffic) failures() []string {
+	return slices.Concat(tr.unknownOutcomeRequestIDs, tr.otherFailures)
+}
 
 // startTraffic starts clientsPerNode clients for each of the nodes.
 func startTraffic(nodes []*node, clientsPerNode int, key, body string) *traffic {
@@ -174,13 +176,13 @@ func (tr *traffic) runClient(via *node, key, body string) {
 		tr.mu.Lock()
 		switch {
 		case err != nil:
-			tr.otherOutcomes = append(tr.otherOutcomes, err.Error())
+			tr.otherFailures = append(tr.otherFailures, err.Error())
 		case resp.Status == http.StatusOK:
-			tr.servedIDs = append(tr.servedIDs, resp.RequestID())
+			tr.servedRequestIDs = append(tr.servedRequestIDs, resp.RequestID())
 		case resp.Status == http.StatusBadGateway:
-			tr.unknownOutcomeIDs = append(tr.unknownOutcomeIDs, resp.RequestID())
+			tr.unknownOutcomeRequestIDs = append(tr.unknownOutcomeRequestIDs, resp.RequestID())
 		default:
-			tr.otherOutcomes = append(tr.otherOutcomes, resp.String())
+			tr.otherFailures = append(tr.otherFailures, resp.String())
 		}
 		tr.mu.Unlock()
 	}
@@ -195,5 +197,5 @@ func (tr *traffic) stop() {
 func (tr *traffic) servedCount() int {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return len(tr.servedIDs)
+	return len(tr.servedRequestIDs)
 }

@@ -178,15 +178,15 @@ func (n *node) trackProcesses(pid int) []testbed.ProcessInfo {
 
 func (n *node) close() {
 	n.stop()
-	n.checkNoLeaks()
+	n.checkNoLeakedResources()
 	if n.t.Failed() {
 		n.t.Logf("node log:\n%s", n.LogTail())
 	}
 	requireNoError(n.t, os.RemoveAll(n.Dir))
 }
 
-// checkNoLeaks fails the test if a process, mount or temporary file has outlived the node.
-func (n *node) checkNoLeaks() {
+// checkNoLeakedResources fails the test if a process, mount or temporary file has outlived the node.
+func (n *node) checkNoLeakedResources() {
 	n.t.Helper()
 	eventually(n.t, "every process of the node has exited", func() error {
 		for _, p := range n.leaks.processes {

@@ -13,12 +13,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// programs builds the programs under test on first use. They are not built in TestMain, because
+// programsUnderTest builds the programs under test on first use. They are not built in TestMain, because
 // the test cache records only the source files that are read while a test runs.
-var programs *testbed.Programs
+var programsUnderTest *testbed.Programs
 
-// idps locates the identity providers that `make idps` builds.
-var idps = idpDir(cmp.Or(os.Getenv("BULKHEAD_BIN"), filepath.Join("..", "..", "bin")))
+// identityProviderDir locates the identity providers that `make idps` builds.
+var identityProviderDir = idpDir(cmp.Or(os.Getenv("BULKHEAD_BIN"), filepath.Join("..", "..", "bin")))
 
 func TestMain(m *testing.M) { os.Exit(runTests(m)) }
 
@@ -29,12 +29,12 @@ func runTests(m *testing.M) int {
 	}
 
 	var err error
-	programs, err = testbed.NewPrograms(filepath.Join("..", ".."), os.Getenv("BULKHEAD_BIN"))
+	programsUnderTest, err = testbed.NewPrograms(filepath.Join("..", ".."), os.Getenv("BULKHEAD_BIN"))
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer programs.Close()
+	defer programsUnderTest.Close()
 	defer stopSharedNode()
 	return m.Run()
 }
@@ -42,7 +42,7 @@ func runTests(m *testing.M) int {
 // programPath returns the path of a program under test and builds it if necessary. It panics if the
 // build fails, because every other test would fail for the same reason.
 func programPath(name string) string {
-	path, err := programs.Path(name)
+	path, err := programsUnderTest.Path(name)
 	if err != nil {
 		panic(err)
 	}

@@ -146,7 +146,7 @@ spec: {claim: own, engine: llama.cpp, weights: notes}
 
 // An idle model server sleeps and wakes. A change of the model waits for running requests, a node
 // restart causes only a cold start, and a failed start reports its reason.
-func TestHostedModelSleepsRestartsAndReportsFailures(t *testing.T) {
+func TestSelfHostedModelSleepsWhenIdleRestartsAndReportsFailedStarts(t *testing.T) {
 	longParallelTest(t)
 	n := startModelHostingNode(t)
 	key := n.createTenantWithHostedModel("bank", "", ", idle: {sleep_after: 1s}")
@@ -208,7 +208,7 @@ spec: {targets: [{provider: notes, model: notes}, {provider: echo, model: echo}]
 
 // A hosted model runs on its tenant's node and is reachable through every node. When that node
 // dies, another one hosts the model.
-func TestHostedModelFailsOverWithItsTenant(t *testing.T) {
+func TestSelfHostedModelMovesToAnotherNodeWhenItsNodeDies(t *testing.T) {
 	longParallelTest(t)
 	c := startCluster(t, 3, "engines: ["+programDir()+"]")
 	c.nodes[0].skipUnlessCanHostModels()

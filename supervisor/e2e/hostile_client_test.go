@@ -130,7 +130,7 @@ func TestAmbiguousHTTPRequestsAreRejected(t *testing.T) {
 }
 
 // Every invalid credential gets the same response as an unknown key, on every path and method.
-func TestInvalidCredentialsAreIndistinguishable(t *testing.T) {
+func TestAllInvalidCredentialsGetTheSameErrorResponse(t *testing.T) {
 	t.Parallel()
 	n, upstream, key := startDevWithTenant(t)
 	plain := func(a testbed.Response) string { return strings.ReplaceAll(a.Body, a.RequestID(), "ID") }
@@ -182,7 +182,7 @@ func TestInvalidCredentialsAreIndistinguishable(t *testing.T) {
 func TestInvalidBodiesAreRejected(t *testing.T) {
 	t.Parallel()
 	n, upstream, key := startDevWithTenant(t)
-	canary := listenCanary(t)
+	canary := listenAndCountConnections(t)
 	deep := strings.Repeat("[", 200) + strings.Repeat("]", 200)
 	many := make([]string, 100_001)
 	for i := range many {
@@ -286,7 +286,7 @@ func TestOversizedAndCompressedBodiesAreLimited(t *testing.T) {
 }
 
 // A client cannot choose its request ID or its tenant through headers.
-func TestClientCannotForgeItsIdentity(t *testing.T) {
+func TestClientCannotChooseItsTenantOrRequestIDThroughHeaders(t *testing.T) {
 	t.Parallel()
 	n, upstream, key := startDevWithTenant(t)
 	var ids []string

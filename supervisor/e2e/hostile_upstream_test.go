@@ -39,7 +39,7 @@ func TestImplausibleProviderTokenCountsAreBilledWithinBounds(t *testing.T) {
 				n := n.forSubtest(t)
 				name := fmt.Sprintf("%s-%d-%t", tenant, i, stream)
 				key := n.createTenant(name, "{daily: {tokens: 2000}}", upstream)
-				resp := n.chat(200, key.Key, chatBody("[[up usage="+usage+"]]", `"max_tokens":50`, streamField(stream)))
+				resp := n.chat(200, key.Key, chatBody("[[up usage="+usage+"]]", `"max_tokens":50`, streamJSONField(stream)))
 				record := n.waitForLogRecord(name, resp.RequestID())
 				if record.Outcome != "served" || record.InputTokens < 0 || record.OutputTokens < 0 ||
 					record.InputTokens+record.OutputTokens > 2000 || record.OutputTokens > 50 {
@@ -107,7 +107,7 @@ func TestOversizedUpstreamResponsesFailOnlyTheirRequest(t *testing.T) {
 				defer s.CloseClientConnections()
 				model := strings.ReplaceAll(name, " ", "-") + fmt.Sprint(stream)
 				n.addProvider("bank", model, &testbed.Upstream{URL: s.URL}, "")
-				resp := n.chatExpectingUpstreamError(key, chatBodyFor(model, "x", streamField(stream)))
+				resp := n.chatExpectingUpstreamError(key, chatBodyFor(model, "x", streamJSONField(stream)))
 				if strings.Contains(resp.Body, "[DONE]") || strings.Contains(resp.Body, "upstream-secret") || len(resp.Body) > 8<<20 {
 					t.Errorf("%d bytes: %.300s", len(resp.Body), resp)
 				}
@@ -172,7 +172,7 @@ func TestResponsesAreNotMixedBetweenClients(t *testing.T) {
 
 // A client that disconnects during a stream is charged once for the output so far, and the upstream
 // request is canceled.
-func TestCanceledStreamIsChargedAndReleasesUpstream(t *testing.T) {
+func TestCanceledStreamIsBilledAndCancelsTheProviderRequest(t *testing.T) {
 	t.Parallel()
 	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)

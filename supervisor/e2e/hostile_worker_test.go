@@ -12,7 +12,7 @@ import (
 
 // Compromised workers that try to exhaust disk space, inodes or the node's log are stopped at their
 // quotas, while another tenant is served without errors.
-func TestCompromisedWorkersAreConfinedToTheirQuotas(t *testing.T) {
+func TestCompromisedWorkersCannotExceedTheirDiskAndLogQuotas(t *testing.T) {
 	longParallelTest(t)
 	n := newNode(t)
 	n.Program = filepath.Join(n.Dir, "bin", "bulkhead")
@@ -43,6 +43,6 @@ func TestCompromisedWorkersAreConfinedToTheirQuotas(t *testing.T) {
 	}
 	served.stop()
 	if bad := served.failures(); len(bad) > 0 {
-		t.Errorf("calm: %d of %d requests failed: %s", len(bad), len(bad)+len(served.servedIDs), bad[0])
+		t.Errorf("calm: %d of %d requests failed: %s", len(bad), len(bad)+len(served.servedRequestIDs), bad[0])
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 // Clients retry with their idempotency keys after the tenant's node has died. Another node replays
 // the stored responses. A request that was in flight is not repeated, because its cost is unknown.
-func TestIdempotentRetryIsReplayedAfterFailover(t *testing.T) {
+func TestRetryWithIdempotencyKeyGetsStoredResponseAfterNodeFailover(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	key := c.nodes[0].createTenant("bank", "{}", upstream)

@@ -63,7 +63,7 @@ func (p idpDir) startDex(t testing.TB, cfg dexOptions) *dexServer {
 		text += d.saml.dexConnector(d.issuer)
 	}
 	requireNoError(t, os.WriteFile(file, []byte(text), 0o600))
-	d.process = idpProcess{t: t, name: program, args: []string{"serve", file}, log: filepath.Join(dir, "dex.log")}
+	d.process = idpProcess{t: t, name: program, args: []string{"serve", file}, logPath: filepath.Join(dir, "dex.log")}
 	t.Cleanup(d.process.close)
 	d.start()
 	return d

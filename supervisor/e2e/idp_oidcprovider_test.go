@@ -43,7 +43,7 @@ func startOIDCProvider(t testing.TB, users []idpUser) *oidcProvider {
 	requireNoError(t, err)
 	o.process = idpProcess{
 		t: t, name: node, args: []string{"server.mjs", port, string(list)},
-		dir: oidcProviderDir, log: filepath.Join(t.TempDir(), "oidc-provider.log"),
+		dir: oidcProviderDir, logPath: filepath.Join(t.TempDir(), "oidc-provider.log"),
 	}
 	t.Cleanup(o.process.close)
 	o.process.start(o.issuer + "/.well-known/openid-configuration")

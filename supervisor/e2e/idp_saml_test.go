@@ -25,7 +25,7 @@ func (p idpDir) startSAML(t testing.TB, dexIssuer string, users []idpUser) *saml
 	requireNoError(t, err)
 	cert := filepath.Join(dir, "cert.pem")
 	s.process = idpProcess{
-		t: t, name: p.programPath(t, "saml"), log: filepath.Join(dir, "saml.log"),
+		t: t, name: p.programPath(t, "saml"), logPath: filepath.Join(dir, "saml.log"),
 		args: []string{
 			"-listen", addr, "-entity", dexIssuer, "-acs", dexIssuer + "/callback", "-cert", cert, "-users", string(list), "-password", userPassword,
 		},

@@ -26,11 +26,11 @@ func (p idpDir) programPath(t testing.TB, name string) string {
 
 // idpProcess is the restartable process of an identity provider.
 type idpProcess struct {
-	t    testing.TB
-	name string
-	args []string
-	dir  string
-	log  string
+	t       testing.TB
+	name    string
+	args    []string
+	dir     string
+	logPath string
 	*testbed.Child
 }
 
@@ -38,7 +38,7 @@ type idpProcess struct {
 func (p *idpProcess) start(ready string) {
 	p.t.Helper()
 	cmd := exec.Command(p.name, p.args...)
-	cmd.Dir, cmd.Stdout = p.dir, openForAppend(p.t, p.log)
+	cmd.Dir, cmd.Stdout = p.dir, openForAppend(p.t, p.logPath)
 	cmd.Stderr = cmd.Stdout
 	var err error
 	p.Child, err = testbed.Start(cmd)
@@ -60,7 +60,7 @@ func (p *idpProcess) start(ready string) {
 func (p *idpProcess) close() {
 	p.stop()
 	if p.t.Failed() {
-		out, _ := os.ReadFile(p.log)
+		out, _ := os.ReadFile(p.logPath)
 		p.t.Logf("%s:\n%s", p.name, out[max(0, len(out)-4000):])
 	}
 }

@@ -103,7 +103,7 @@ func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
 
 // A tenant whose journal (its write-ahead log of requests) has reached its disk quota gets 503, because its
 // requests cannot be recorded. Another tenant has its own quota and is unaffected.
-func TestTenantAtItsJournalDiskQuotaGets503WhileOthersAreServed(t *testing.T) {
+func TestTenantAtItsDiskQuotaGets503WhileOthersAreServed(t *testing.T) {
 	longParallelTest(t)
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)
 	pair := setUpTwoTenants(t, n)
@@ -163,7 +163,7 @@ func TestShutdownLetsRunningStreamsFinish(t *testing.T) {
 	if code := pair.ProcessState.ExitCode(); code != 0 {
 		t.Errorf("exit status %d", code)
 	}
-	pair.checkNoLeaks()
+	pair.checkNoLeakedResources()
 	pair.start()
 	if row := pair.waitForUsage("blue", 1); row.Served != 1 {
 		t.Errorf("usage is %+v", row)

@@ -27,7 +27,7 @@ func (n *node) issueKey(args ...string) issuedKey {
 // The test follows API keys on three nodes through delivery by a one-time link, client address restrictions,
 // rotation with an overlap, revocation during a stream, and the report of unused and expired keys. No secret
 // may appear in any error, log, metric or export.
-func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
+func TestCreatingRotatingAndRevokingAPIKeysLeaksNoSecret(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	first := c.nodes[0]

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// launchTeamManifests defines two teams (tenants) that are ready to go into production. Its format arguments are
+// productionReadyTenantManifests defines two teams (tenants) that are ready to go into production. Its format arguments are
 // the limits and the models of the first team's test environment, the owner of the second team's account, and the
 // upstream URL.
-const launchTeamManifests = `kind: Tenant
+const productionReadyTenantManifests = `kind: Tenant
 metadata: {name: fraud}
 spec: {owner: owner@fraud.example, cost_center: CC-1}
 ---
@@ -61,12 +61,12 @@ metadata: {name: default}
 spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000000, input: "0.25", output: "2.00"}]}
 `
 
-// launchFinding is one element of `doctor --launch -o json`.
-type launchFinding struct{ Team, Env, Check, Result, Why string }
+// readinessCheckFinding is one element of `doctor --launch -o json`.
+type readinessCheckFinding struct{ Team, Env, Check, Result, Why string }
 
 // The go-live check, `doctor --launch`, passes for two correctly configured teams and leaves nothing behind
 // except its requests. The test then breaks one thing at a time, and the check must name it.
-func TestGoLiveCheckReportsEachMisconfiguration(t *testing.T) {
+func TestProductionReadinessCheckReportsEachTenantMisconfiguration(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL}
@@ -75,14 +75,14 @@ func TestGoLiveCheckReportsEachMisconfiguration(t *testing.T) {
 		models = "model"
 		owner  = "dev@risk.example"
 	)
-	restore := func() { n.apply(launchTeamManifests, limits, models, owner, upstream.URL) }
+	restore := func() { n.apply(productionReadyTenantManifests, limits, models, owner, upstream.URL) }
 	restore()
 	create := []string{"key", "create", "--tenant", "fraud", "--project", "app"}
 	n.issueKey(append(create, "--env", "prod", "--service-account", "bot")...)
 	n.issueKey(append(create, "--env", "test", "--service-account", "bot-test", "--expires-in", "24h")...)
 	before := n.mustRun("", "get", "all", "-o", "yaml")
 
-	for _, f := range n.runLaunchCheck(0) {
+	for _, f := range n.runReadinessCheck(0) {
 		if f.Result != "ok" && f.Result != "-" {
 			t.Errorf("a team that is ready: %+v", f)
 		}
@@ -102,50 +102,50 @@ func TestGoLiveCheckReportsEachMisconfiguration(t *testing.T) {
 		t.Errorf("the check of two teams cost %d requests, want 4", calls)
 	}
 
-	n.expectLaunchFailure("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeamManifests, "", models, owner, upstream.URL) }, restore)
+	n.expectReadinessCheckFailure("fraud/app", "test", "limits present", "limits", func() { n.apply(productionReadyTenantManifests, "", models, owner, upstream.URL) }, restore)
 	var made issuedKey
 	revoke := func() { n.mustRun("", "key", "revoke", made.ID) }
-	n.expectLaunchFailure("fraud/app", "", "keys expire", "never expire", func() {
+	n.expectReadinessCheckFailure("fraud/app", "", "keys expire", "never expire", func() {
 		made = n.issueKey(append(create, "--env", "test", "--service-account", "bot-test")...)
 	}, revoke)
-	n.expectLaunchFailure("fraud/app", "", "keys separated", "bot", func() {
+	n.expectReadinessCheckFailure("fraud/app", "", "keys separated", "bot", func() {
 		made = n.issueKey(append(create, "--env", "test", "--service-account", "bot", "--expires-in", "24h")...)
 	}, revoke)
-	n.expectLaunchFailure("fraud/app risk/shop", "", "owners separated", "dev@fraud.example", func() {
-		n.apply(launchTeamManifests, limits, models, "dev@fraud.example", upstream.URL)
+	n.expectReadinessCheckFailure("fraud/app risk/shop", "", "owners separated", "dev@fraud.example", func() {
+		n.apply(productionReadyTenantManifests, limits, models, "dev@fraud.example", upstream.URL)
 	}, restore)
-	n.expectLaunchFailure("risk/shop", "", "owners separated", "owner@risk.example", func() {
-		n.apply(launchTeamManifests, limits, models, "owner@risk.example", upstream.URL)
+	n.expectReadinessCheckFailure("risk/shop", "", "owners separated", "owner@risk.example", func() {
+		n.apply(productionReadyTenantManifests, limits, models, "owner@risk.example", upstream.URL)
 	}, restore)
-	n.expectLaunchFailure("fraud/app", "prod", "request", "403", func() {
+	n.expectReadinessCheckFailure("fraud/app", "prod", "request", "403", func() {
 		n.apply("kind: Policy\nmetadata: {name: shut, tenant: fraud}\nspec: {environments: [prod], endpoints: [embeddings]}\n")
 	}, func() { n.mustRun("", "delete", "policy", "shut", "--tenant", "fraud") })
-	n.expectLaunchFailure("risk/shop", "", "environments", "prod", func() {
+	n.expectReadinessCheckFailure("risk/shop", "", "environments", "prod", func() {
 		n.apply("kind: Project\nmetadata: {name: shop, tenant: risk}\nspec: {environments: {prod: {}}}\n")
 	}, restore)
-	n.runLaunchCheck(0)
+	n.runReadinessCheck(0)
 	n.expectFailure(2, "--yes", "doctor", "--launch", "--team", "fraud/app")
 }
 
-// runLaunchCheck runs `doctor --launch` for both test teams, requires it to exit with code, and returns its
+// runReadinessCheck runs `doctor --launch` for both test teams, requires it to exit with code, and returns its
 // findings.
-func (n *node) runLaunchCheck(code int) []launchFinding {
+func (n *node) runReadinessCheck(code int) []readinessCheckFinding {
 	n.t.Helper()
 	result := n.run("", "doctor", "--launch", "--team", "fraud/app", "--team", "risk/shop", "--yes", "-o", "json")
 	if result.ExitCode != code {
 		n.t.Fatalf("exit %d, want %d: %s%s", result.ExitCode, code, result.Stdout, result.Stderr)
 	}
-	return decode[[]launchFinding](n.t, result.Stdout)
+	return decode[[]readinessCheckFinding](n.t, result.Stdout)
 }
 
-// expectLaunchFailure calls sabotage, requires the launch check to report the described failure, and
+// expectReadinessCheckFailure calls sabotage, requires the launch check to report the described failure, and
 // calls restore.
-func (n *node) expectLaunchFailure(team, env, check, why string, sabotage, restore func()) {
+func (n *node) expectReadinessCheckFailure(team, env, check, why string, sabotage, restore func()) {
 	n.t.Helper()
 	sabotage()
-	found := n.runLaunchCheck(1)
+	found := n.runReadinessCheck(1)
 	var bad []string
-	named := slices.ContainsFunc(found, func(f launchFinding) bool {
+	named := slices.ContainsFunc(found, func(f readinessCheckFinding) bool {
 		if f.Result == "FAIL" {
 			bad = append(bad, fmt.Sprintf("%+v", f))
 		}

@@ -80,8 +80,8 @@ func (n *node) sendBurstRequest(key testbed.APIKey, body string, cancel bool, i 
 	return resp.StatusCode, testbed.Response{Body: string(b)}.ErrorCode(), err
 }
 
-// streamField returns the JSON member that turns streaming on or off.
-func streamField(on bool) string { return fmt.Sprintf(`"stream":%t`, on) }
+// streamJSONField returns the JSON member that turns streaming on or off.
+func streamJSONField(on bool) string { return fmt.Sprintf(`"stream":%t`, on) }
 
 // limitManifestsByScope returns, for each level at which limits can be set (such as tenant or project), a manifest
 // that sets limits there for the tenant name.
@@ -107,9 +107,9 @@ spec:
     - {provider: echo, model: echo, per: 1000, input: "1", output: "1"}
 `
 
-// upstreamPrice is a price list entry to append to echoPriceBook. It is valid only once a provider "up"
+// upstreamModelPriceEntry is a price list entry to append to echoPriceBook. It is valid only once a provider "up"
 // exists.
-const upstreamPrice = `    - {provider: up, model: upstream-model, per: 1000, input: "1", output: "1"}
+const upstreamModelPriceEntry = `    - {provider: up, model: upstream-model, per: 1000, input: "1", output: "1"}
 `
 
 // Exactly as many parallel requests pass as the limit allows, although a fifth of them is aborted.
@@ -123,7 +123,7 @@ func TestParallelRequestsAreAdmittedExactlyUpToRequestLimit(t *testing.T) {
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
 	key := n.createTenant("bank", fmt.Sprintf("{daily: {requests: %d}}", limit), upstream)
 
-	s := n.sendBurst(key, requests, true, func(_ int, stream bool) string { return chatBody("x", `"max_tokens":5`, streamField(stream)) })
+	s := n.sendBurst(key, requests, true, func(_ int, stream bool) string { return chatBody("x", `"max_tokens":5`, streamJSONField(stream)) })
 	if s.countByErrorCode["daily_requests_exceeded"] != s.countByStatus[429] || s.countByStatus[200]+s.countByStatus[429] != requests*4/5 {
 		t.Errorf("statuses: %v, codes: %v", s.countByStatus, s.countByErrorCode)
 	}
@@ -155,7 +155,7 @@ func TestParallelRequestsAreAdmittedExactlyUpToRequestLimit(t *testing.T) {
 func TestParallelRequestsAreAdmittedExactlyUpToTokenLimit(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
-	n.apply(echoRoute)
+	n.apply(echoModelManifests)
 	for _, c := range []struct {
 		model string
 		one   int64 // number of tokens that one request uses
@@ -163,12 +163,12 @@ func TestParallelRequestsAreAdmittedExactlyUpToTokenLimit(t *testing.T) {
 		body  func(i int, stream bool) string
 	}{
 		{"echo", 6, 6, func(_ int, stream bool) string {
-			return echoBody("one two three", `"max_tokens":3`, streamField(stream))
+			return echoBody("one two three", `"max_tokens":3`, streamJSONField(stream))
 		}},
 		// The gateway's estimate of this prompt's size, made before it calls the provider, is far above its actual
 		// 400 tokens.
 		{"model", 402, 700, func(_ int, stream bool) string {
-			return chatBody("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamField(stream))
+			return chatBody("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamJSONField(stream))
 		}},
 	} {
 		limit := fmt.Sprintf("{daily: {tokens: %d}}", 40*c.one)
@@ -241,8 +241,8 @@ func checkTokenLimitExhausted(t *testing.T, n *node, tenant string, limit, one, 
 	}
 }
 
-// echoRoute holds the manifests that offer the provider adapter "echo", a fake for tests, as the model "echo".
-const echoRoute = `kind: Provider
+// echoModelManifests holds the manifests that offer the provider adapter "echo", a fake for tests, as the model "echo".
+const echoModelManifests = `kind: Provider
 metadata: {name: echo}
 spec: {adapter: echo, options: {directives: "true"}}
 ---
@@ -254,19 +254,19 @@ spec: {targets: [{provider: echo, model: echo}]}
 func TestParallelRequestsAreAdmittedExactlyUpToBudget(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
-	n.apply("%s---\n%s", echoRoute, echoPriceBook)
+	n.apply("%s---\n%s", echoModelManifests, echoPriceBook)
 	n.createTenant("first", "{}", upstream)
-	n.apply("%s", echoPriceBook+upstreamPrice)
+	n.apply("%s", echoPriceBook+upstreamModelPriceEntry)
 	for _, c := range []struct {
 		model string
 		money string // cost of exactly 25 requests
 		body  func(i int, stream bool) string
 	}{
 		{"echo", "0.15", func(_ int, stream bool) string {
-			return echoBody("one two three", `"max_tokens":3`, streamField(stream))
+			return echoBody("one two three", `"max_tokens":3`, streamJSONField(stream))
 		}},
 		{"model", "10.05", func(_ int, stream bool) string {
-			return chatBody("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamField(stream))
+			return chatBody("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamJSONField(stream))
 		}},
 	} {
 		t.Run(c.model, func(t *testing.T) {
@@ -303,12 +303,12 @@ func TestParallelRequestsAreAdmittedExactlyUpToBudget(t *testing.T) {
 
 // A limit admits the same number of requests whether it is set on the tenant, the project, the
 // environment or the service account. An environment's limit does not affect other environments.
-func TestLimitsApplyAtEveryScope(t *testing.T) {
+func TestLimitsApplyOnTenantProjectEnvironmentAndServiceAccount(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
-	n.apply("%s---\n%s", echoRoute, echoPriceBook)
+	n.apply("%s---\n%s", echoModelManifests, echoPriceBook)
 	// Each request has 4 tokens and costs 0.004 USD.
-	body := func(_ int, stream bool) string { return echoBody("a b", `"max_tokens":2`, streamField(stream)) }
+	body := func(_ int, stream bool) string { return echoBody("a b", `"max_tokens":2`, streamJSONField(stream)) }
 	kinds := map[string]string{
 		"day-requests": "{daily: {requests: 12}}", "day-tokens": "{daily: {tokens: 49}}", "day-money": `{daily: {cost: "0.05"}}`,
 		"month-requests": "{monthly: {requests: 12}}", "month-tokens": "{monthly: {tokens: 49}}", "month-money": `{monthly: {cost: "0.05"}}`,
@@ -346,7 +346,7 @@ func TestLimitsApplyAtEveryScope(t *testing.T) {
 
 // With a budget of zero, a request to a free but unreachable target does not fail over to a paid
 // one.
-func TestFailoverRespectsBudget(t *testing.T) {
+func TestRequestDoesNotFailOverToPaidProviderWithoutBudget(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", `{daily: {cost: "0"}}`, upstream)
@@ -382,7 +382,7 @@ func TestConcurrencyLimitQueuesExcessRequests(t *testing.T) {
 		g := upstream.Gate(level)
 		done := make(chan burstResult)
 		go func() {
-			done <- n.sendBurst(key, 10, false, func(_ int, stream bool) string { return chatBody("[[up gate="+level+"]]", streamField(stream)) })
+			done <- n.sendBurst(key, 10, false, func(_ int, stream bool) string { return chatBody("[[up gate="+level+"]]", streamJSONField(stream)) })
 		}()
 		<-g.Entered
 		<-g.Entered
@@ -430,7 +430,7 @@ func TestRateLimitHeadersReportRemainderAndRetryTime(t *testing.T) {
 
 // If max_tokens is absent or exceeds the remaining limit, it is lowered and a header reports that. A
 // stream from an upstream that ignores max_tokens is cut off.
-func TestMaxTokensIsClampedToRemainingLimit(t *testing.T) {
+func TestMaxTokensIsLoweredToTenantsRemainingTokenAllowance(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{daily: {tokens: 20}}", nil)

@@ -71,10 +71,10 @@ var sensitiveValueGenerators = []func(r *rand.Rand) string{
 // sensitiveValueIndex indexes strings by their prefix, so that a single pass over a text finds all of them.
 type sensitiveValueIndex map[string][]string
 
-const valuePrefixLen = 9 // length in bytes of the prefix by which sensitive values are indexed; no value is shorter
+const sensitiveValuePrefixLen = 9 // length in bytes of the prefix by which sensitive values are indexed; no value is shorter
 
 func (p sensitiveValueIndex) add(value string) {
-	p[value[:valuePrefixLen]] = append(p[value[:valuePrefixLen]], value)
+	p[value[:sensitiveValuePrefixLen]] = append(p[value[:sensitiveValuePrefixLen]], value)
 }
 
 // findIn returns the values that occur in text.
@@ -83,11 +83,11 @@ func (p sensitiveValueIndex) findIn(text []byte) map[string]bool {
 	for prefix := range p {
 		first[prefix[0]] = true
 	}
-	for i := 0; i+valuePrefixLen <= len(text); i++ {
+	for i := 0; i+sensitiveValuePrefixLen <= len(text); i++ {
 		if !first[text[i]] {
 			continue
 		}
-		for _, value := range p[string(text[i:i+valuePrefixLen])] {
+		for _, value := range p[string(text[i:i+sensitiveValuePrefixLen])] {
 			if bytes.HasPrefix(text[i:], []byte(value)) {
 				found[value] = true
 			}

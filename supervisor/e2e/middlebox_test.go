@@ -15,8 +15,8 @@ import (
 
 // middlebox is a running third-party proxy or load balancer.
 type middlebox struct {
-	dir string // holds its configuration and logs
-	log string // path of its standard output and standard error
+	dir     string // holds its configuration and logs
+	logPath string // path of its standard output and standard error
 }
 
 // startMiddlebox runs the program name with args and waits until it listens on ports. It skips the
@@ -36,7 +36,7 @@ func startMiddlebox(t testing.TB, name, config string, ports []int, args ...stri
 	dir, err := os.MkdirTemp("", "e2e-part-")
 	requireNoError(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	p := &middlebox{dir: dir, log: filepath.Join(dir, "log")}
+	p := &middlebox{dir: dir, logPath: filepath.Join(dir, "log")}
 	in := func(text string) string { return strings.ReplaceAll(text, "%[1]s", dir) }
 	requireNoError(t, os.WriteFile(filepath.Join(dir, "config"), []byte(in(config)), 0o644))
 	cmd := exec.Command(path)
@@ -48,7 +48,7 @@ func startMiddlebox(t testing.TB, name, config string, ports []int, args ...stri
 		requireNoError(t, os.Chown(dir, nobody, nobody))
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	}
-	cmd.Stdout = openForAppend(t, p.log)
+	cmd.Stdout = openForAppend(t, p.logPath)
 	cmd.Stderr = cmd.Stdout
 	process, err := testbed.Start(cmd)
 	requireNoError(t, err)

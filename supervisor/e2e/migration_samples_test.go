@@ -55,7 +55,7 @@ func vendorCredentials(t *testing.T, url string) map[string]string {
 
 // Real-world configurations of other gateways are imported, or taken from the migration guides, and
 // applied. A client's existing key must then work with each model. Only the vendors' URLs are replaced.
-func TestMigratedConfigurationsServeEveryModel(t *testing.T) {
+func TestConfigurationsMigratedFromOtherGatewaysServeEveryModel(t *testing.T) {
 	longParallelTest(t)
 	upstream := httptest.NewServer(http.HandlerFunc(serveVendorAPIs))
 	t.Cleanup(upstream.Close)
@@ -73,12 +73,12 @@ func TestMigratedConfigurationsServeEveryModel(t *testing.T) {
 			sum := sha256.Sum256([]byte(old))
 			var team, keys string
 			if strings.HasSuffix(from, ".md") {
-				team, keys = manifestsFromGuide(t, from, name, hex.EncodeToString(sum[:]))
+				team, keys = manifestsFromMigrationGuide(t, from, name, hex.EncodeToString(sum[:]))
 			} else {
 				team, keys = n.importLiteLLM(from, name, hex.EncodeToString(sum[:]))
 			}
 			if team != "" {
-				n.checkMigration(team, keys, old, upstream.URL, secrets)
+				n.checkMigratedKeyWorksWithEveryModel(team, keys, old, upstream.URL, secrets)
 			}
 		})
 	}
@@ -110,9 +110,9 @@ func (n *node) importLiteLLM(from, tenant, hash string) (team, keys string) {
 	return n.mustRun("", args...), keys
 }
 
-// manifestsFromGuide returns the manifests that the migration guide at page shows, and the path of a key file
+// manifestsFromMigrationGuide returns the manifests that the migration guide at page shows, and the path of a key file
 // that holds one API key with the given hash. The manifests are empty if the guide uses commands instead.
-func manifestsFromGuide(t *testing.T, page, tenant, hash string) (team, keys string) {
+func manifestsFromMigrationGuide(t *testing.T, page, tenant, hash string) (team, keys string) {
 	text, err := os.ReadFile(page)
 	requireNoError(t, err)
 	for _, found := range regexp.MustCompile("(?s)```yaml\n(kind: Provider\n.*?)```").FindAllSubmatch(text, -1) {
@@ -135,9 +135,9 @@ spec: {owner: o@bank.example}
 	return team, keys
 }
 
-// checkMigration applies the YAML manifests in team, with every provider pointed at the URL upstream. It then
+// checkMigratedKeyWorksWithEveryModel applies the YAML manifests in team, with every provider pointed at the URL upstream. It then
 // imports the key file keys, and calls each model with old, the client's API key from the previous gateway.
-func (n *node) checkMigration(team, keys, old, upstream string, secrets map[string]string) {
+func (n *node) checkMigratedKeyWorksWithEveryModel(team, keys, old, upstream string, secrets map[string]string) {
 	n.t.Helper()
 	objects, err := documents.Objects("team", strings.NewReader(team))
 	requireNoError(n.t, err)

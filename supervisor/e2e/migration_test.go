@@ -82,7 +82,7 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 		if result.ExitCode != code {
 			t.Errorf("%s: exit %d %s", name, result.ExitCode, result.Stderr)
 		}
-		for _, f := range decode[[]launchFinding](t, result.Stdout) {
+		for _, f := range decode[[]readinessCheckFinding](t, result.Stdout) {
 			found += f.Check + " " + f.Result + "\n"
 			if f.Result == "FAIL" {
 				found += f.Why + "\n"

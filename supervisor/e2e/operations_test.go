@@ -32,7 +32,7 @@ func (n *node) adminGet(path, token string) testbed.Response {
 
 // The health and metrics endpoints need no token, and client input cannot increase the number of
 // metric series.
-func TestMetricsNeedNoTokenAndClientsCannotAddSeries(t *testing.T) {
+func TestMetricsEndpointNeedsNoTokenAndClientInputAddsNoTimeSeries(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)
 	for path, want := range map[string]string{"/healthz": "ok\n", "/readyz": "ready\n"} {
@@ -152,7 +152,7 @@ func TestCSVOutputEscapesFormulas(t *testing.T) {
 
 // A cluster key (the master encryption key) that is missing, weak, readable by others, or different from the one
 // that encrypted the data is a configuration error.
-func TestNodeRejectsInvalidClusterKey(t *testing.T) {
+func TestNodeRefusesToStartWithInvalidClusterEncryptionKey(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "")
 	n.chat(200, n.createTenant("bank", "{}", startUpstream(t)).Key, chatBody("x"))

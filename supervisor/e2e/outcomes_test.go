@@ -121,7 +121,7 @@ func TestUsageReportMatchesUpstreamUsage(t *testing.T) {
 			wg.Go(func() {
 				for i := range each {
 					stream := (c+i)%2 == 0
-					body := chatBody(fmt.Sprintf("[[up in=%d out=%d]]", 10+c, 20+i), streamField(stream))
+					body := chatBody(fmt.Sprintf("[[up in=%d out=%d]]", 10+c, 20+i), streamJSONField(stream))
 					resp, err := n.Send(t.Context(), key.Key, "chat/completions", body)
 					responses[tenant] <- sent{resp.RequestID(), err == nil && resp.Status == 200 && strings.Contains(resp.Body, "[DONE]") == stream}
 				}

@@ -65,7 +65,7 @@ func TestProviderAdapterBehavesTheSameAsPluginAndBuiltIn(t *testing.T) {
 
 // A plugin file that differs from the registered one is never executed. The tenant's other providers
 // keep working.
-func TestReplacedPluginFileIsNotExecuted(t *testing.T) {
+func TestPluginBinaryModifiedAfterRegistrationIsNotExecuted(t *testing.T) {
 	t.Parallel()
 	n, upstream := startDevNode(t), startUpstream(t)
 	binary := programPath("bulkhead-provider-openai")

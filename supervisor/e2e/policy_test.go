@@ -35,8 +35,8 @@ func TestTenantCannotLoosenPlatformPolicy(t *testing.T) {
         - {claim: email, value: olga@fraud.example, role: tenant-owner, tenant: fraud}
         - {claim: email, value: pia@fraud.example, role: power-user, tenant: fraud}
         - {claim: email, value: dan@fraud.example, role: user, tenant: fraud}`
-	dex := idps.startDex(t, dexOptions{emails: []string{"olga@fraud.example", "pia@fraud.example", "dan@fraud.example"}})
-	n, upstream := startServer(t, accessConfig(dex.issuer, rules)), startUpstream(t)
+	dex := identityProviderDir.startDex(t, dexOptions{emails: []string{"olga@fraud.example", "pia@fraud.example", "dan@fraud.example"}})
+	n, upstream := startServer(t, singleSignOnConfig(dex.issuer, rules)), startUpstream(t)
 	prod := n.createTenant("fraud", "{}", upstream)
 	n.addProvider("fraud", "expensive", upstream, "")
 	n.addProvider("fraud", "forbidden", upstream, "")

@@ -10,7 +10,7 @@ import (
 
 // A request's billing record (receipt) that has been deleted from the tenant's journal can still be proven
 // from the encrypted archive. The archive is deleted together with the tenant.
-func TestArchivedUsageReceiptsStayProvableAfterJournalDeletesThem(t *testing.T) {
+func TestInclusionProofOfBillingRecordStillWorksAfterItIsArchived(t *testing.T) {
 	longParallelTest(t)
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)
 	red := n.createTenant("red", "{}", startUpstream(t))

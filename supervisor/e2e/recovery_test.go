@@ -79,7 +79,7 @@ func TestSnapshotRestoresOnSameAndNewNodes(t *testing.T) {
 
 // The cluster key is rotated on three nodes without a failed request. Afterwards the old key is no
 // longer needed.
-func TestClusterKeyRotatesUnderLoad(t *testing.T) {
+func TestClusterEncryptionKeyRotatesWithoutFailingRequests(t *testing.T) {
 	longParallelTest(t)
 	c, upstream := startCluster(t, 3, ""), startUpstream(t)
 	first := c.nodes[0]
@@ -111,8 +111,8 @@ func TestClusterKeyRotatesUnderLoad(t *testing.T) {
 	before := tr.servedCount()
 	tr.waitForServed(t, before+5)
 	tr.stop()
-	if len(tr.otherOutcomes)+len(tr.unknownOutcomeIDs) > 0 {
-		t.Errorf("requests failed meanwhile: %q %q", tr.otherOutcomes, tr.unknownOutcomeIDs)
+	if len(tr.otherFailures)+len(tr.unknownOutcomeRequestIDs) > 0 {
+		t.Errorf("requests failed meanwhile: %q %q", tr.otherFailures, tr.unknownOutcomeRequestIDs)
 	}
 	owner := c.workerNode("bank")
 	owner.stop()
@@ -139,7 +139,7 @@ func TestRemovedNodeExitsPermanently(t *testing.T) {
 
 // Two tenants' journals are damaged beyond repair, which `tenant list` reports. After `tenant renew`, one
 // tenant continues with an empty journal and keeps its billed usage. The other tenant is deleted.
-func TestTenantWithCorruptJournalCanStartAnEmptyOneOrBeDeleted(t *testing.T) {
+func TestTenantWithCorruptWriteAheadLogCanStartAnEmptyLogOrBeDeleted(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	keys := map[string]testbed.APIKey{}

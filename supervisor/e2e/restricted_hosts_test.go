@@ -131,7 +131,7 @@ func TestNodeWorksOnHostsThatForbidSomeSandboxFeatures(t *testing.T) {
 			n.Program = program
 			n.ConfigureDev()
 			n.start()
-			exerciseNode(n)
+			smokeTestNode(n)
 		})
 	}
 }
@@ -149,9 +149,9 @@ func supportedSandboxLayers() []string {
 	return layers
 }
 
-// exerciseNode is a smoke test of a node. It uses a provider plugin, a streamed response, the usage report, the
+// smokeTestNode is a smoke test of a node. It uses a provider plugin, a streamed response, the usage report, the
 // request log and tenant deletion once each.
-func exerciseNode(n *node) {
+func smokeTestNode(n *node) {
 	n.t.Helper()
 	upstream := startUpstream(n.t)
 	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))

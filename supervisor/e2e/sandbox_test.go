@@ -31,7 +31,7 @@ func (n *node) sandboxLayers() map[string]sandboxLayer {
 
 // Every layer that `doctor` reports as on is visible in /proc: each worker has its own namespaces, no
 // capabilities, no_new_privs, a seccomp filter and, under root, its own user ID.
-func TestSandboxLayersAreVisibleInProc(t *testing.T) {
+func TestReportedWorkerSandboxFeaturesAreVisibleInProcFilesystem(t *testing.T) {
 	t.Parallel()
 	n, _ := sharedDevNode(t)
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))

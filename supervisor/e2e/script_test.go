@@ -29,7 +29,7 @@ func TestCLIScenarios(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits": scriptRequireExitStatus, "ready": scriptWaitForNodeReady, "mode": scriptCheckFileMode,
 			"request": scriptRequest, "requestuntil": scriptRequestUntil, "waitusage": scriptWaitUsage,
-			"setline": scriptSetVarFromMatch, "lines": scriptCheckLineCount, "match": scriptWaitForFileMatch, "pgrep": scriptPgrep, "stop": scriptStop,
+			"setline": scriptSetVarFromMatch, "lines": scriptCheckLineCount, "match": scriptWaitForFileMatch, "pgrep": scriptPgrep, "stop": scriptStopNodes,
 		},
 	})
 }
@@ -223,8 +223,8 @@ func scriptPgrep(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// scriptStop implements `stop`, which sends SIGTERM to the script's nodes.
-func scriptStop(ts *testscript.TestScript, neg bool, args []string) {
+// scriptStopNodes implements `stop`, which sends SIGTERM to the script's nodes.
+func scriptStopNodes(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 0 {
 		ts.Fatalf("usage: stop")
 	}

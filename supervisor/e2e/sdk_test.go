@@ -128,7 +128,7 @@ func TestOpenAISDKWorksWithOtherTextEndpoints(t *testing.T) {
 
 // The OpenAI SDK parses each error into its own type, with status, type, code and request ID. On the
 // Messages endpoint, errors have Anthropic's format.
-func TestErrorsParseInSDKs(t *testing.T) {
+func TestErrorResponsesUseTheFormatsOfOpenAIAndAnthropicSDKs(t *testing.T) {
 	t.Parallel()
 	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)
@@ -271,7 +271,7 @@ func TestBodyReachesUpstreamUntouched(t *testing.T) {
 	}
 }
 
-func TestKeyIsAcceptedInEveryVendorHeader(t *testing.T) {
+func TestAPIKeyIsAcceptedInTheAuthHeaderOfEveryAIVendor(t *testing.T) {
 	t.Parallel()
 	n, _ := sharedDevNode(t)
 	key := n.DevEnv["ACME_PROD_KEY"]

@@ -50,7 +50,7 @@ func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 				directive = "[[up gate=never]]"
 			}
 			for _, stream := range []bool{false, true} {
-				ask(key.Key, chatBodyFor(model, prompt+directive, streamField(stream)))
+				ask(key.Key, chatBodyFor(model, prompt+directive, streamJSONField(stream)))
 			}
 		}
 	}
@@ -219,7 +219,7 @@ func TestMalformedUpstreamResponsesLeakNoSecrets(t *testing.T) {
 		}()
 		n.addProvider("bank", name, &testbed.Upstream{URL: "http://" + l.Addr().String()}, ", credential: {env: UPSTREAM_KEY}")
 		for _, stream := range []bool{false, true} {
-			n.post(key.Key, "chat/completions", chatBodyFor(name, prompt, streamField(stream)))
+			n.post(key.Key, "chat/completions", chatBodyFor(name, prompt, streamJSONField(stream)))
 		}
 	}
 	if lines := n.requestLog("bank"); len(lines) != 2*len(responses) {

@@ -44,7 +44,7 @@ func TestUsageKeepsTheNameOfADeletedProvider(t *testing.T) {
 	})
 }
 
-func TestSingleNodeIsAClusterOfOneWithoutAClusterPort(t *testing.T) {
+func TestSingleNodeIsItsOwnRaftLeaderAndOpensNoPortForPeers(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)
 	eventually(t, "the node is the only voter", func() error {
@@ -127,8 +127,8 @@ func TestSingleNodeGrowsToThreeUnderLoad(t *testing.T) {
 		return nil
 	})
 	traffic.stop()
-	if len(traffic.otherOutcomes)+len(traffic.unknownOutcomeIDs) > 0 {
-		t.Errorf("requests failed while the cluster grew: %q %q", traffic.otherOutcomes, traffic.unknownOutcomeIDs)
+	if len(traffic.otherFailures)+len(traffic.unknownOutcomeRequestIDs) > 0 {
+		t.Errorf("requests failed while the cluster grew: %q %q", traffic.otherFailures, traffic.unknownOutcomeRequestIDs)
 	}
 
 	first.kill()

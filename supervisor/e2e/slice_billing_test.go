@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// sliceUsageRow is a row of the usage report that includes the time for which a slice, a reserved share of a
+// reservedComputeUsageRow is a row of the usage report that includes the time for which a slice, a reserved share of a
 // GPU or CPU, was held.
-type sliceUsageRow struct {
+type reservedComputeUsageRow struct {
 	Project, Model, Profile string
 	Requests, Unpriced      int64
 	HeldMS                  int64 `json:"held_ms"`
@@ -18,7 +18,7 @@ type sliceUsageRow struct {
 
 // A reserved share of a GPU or CPU (a slice) is billed by time even if no model runs on it, and does not count
 // as a request. Killing the node neither loses nor duplicates the time measured so far.
-func TestReservedComputeSliceIsBilledByTimeEvenIfUnused(t *testing.T) {
+func TestReservedGPUOrCPUShareIsBilledByTimeEvenIfUnused(t *testing.T) {
 	longParallelTest(t)
 	n := startDevNode(t)
 	began := time.Now()
@@ -33,7 +33,7 @@ func TestReservedComputeSliceIsBilledByTimeEvenIfUnused(t *testing.T) {
 	longest := time.Since(began).Milliseconds()
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	held := func() (held int64, err error) {
-		for _, r := range n.sliceUsage("acme", "project,profile") {
+		for _, r := range n.reservedComputeUsage("acme", "project,profile") {
 			if r.Profile == "" {
 				continue
 			}
@@ -67,10 +67,10 @@ func TestReservedComputeSliceIsBilledByTimeEvenIfUnused(t *testing.T) {
 	}
 }
 
-// sliceUsage returns the tenant's usage report, grouped by the dimensions in groupBy.
-func (n *node) sliceUsage(tenant, groupBy string) []sliceUsageRow {
+// reservedComputeUsage returns the tenant's usage report, grouped by the dimensions in groupBy.
+func (n *node) reservedComputeUsage(tenant, groupBy string) []reservedComputeUsageRow {
 	n.t.Helper()
-	return decode[[]sliceUsageRow](n.t, n.mustRun("", "usage", "report", "--by", groupBy, "--tenant", tenant, "-o", "json"))
+	return decode[[]reservedComputeUsageRow](n.t, n.mustRun("", "usage", "report", "--by", groupBy, "--tenant", tenant, "-o", "json"))
 }
 
 // A project pays for the time that a hosted model spends on its requests, and the tenant for the rest.
@@ -80,7 +80,7 @@ func TestHostedModelComputeTimeIsBilledToTheCallingProject(t *testing.T) {
 	key := n.createTenantWithHostedModel("bank", "", ", idle: {release_after: 1s}") // Releasing the slice bills its time.
 	n.chat(200, key.Key, chatBodyFor("notes", "slow"))
 	eventually(t, "the project pays for a part of the time", func() error {
-		rows := n.sliceUsage("bank", "project,model,profile")
+		rows := n.reservedComputeUsage("bank", "project,model,profile")
 		held := map[string]int64{}
 		for _, r := range rows {
 			held[r.Project+"/"+r.Model] += r.HeldMS

@@ -31,7 +31,7 @@ func TestComputeReservationFollowsItsTenantToAnotherNode(t *testing.T) {
 	longest := time.Since(began).Milliseconds()
 	eventually(t, "the time on all nodes is on the bill", func() error {
 		var total int64
-		for _, r := range c.runningNode().sliceUsage("bank", "project,profile") {
+		for _, r := range c.runningNode().reservedComputeUsage("bank", "project,profile") {
 			total += r.HeldMS
 		}
 		if total > longest {

@@ -14,8 +14,8 @@ import (
 // minimalChatBody is a minimal chat request for the route "model".
 const minimalChatBody = `{"model":"model","messages":[{"role":"user","content":"hello"}]}`
 
-// accessConfig returns the node configuration that trusts an issuer and assigns roles by rules.
-func accessConfig(issuer, rules string) string {
+// singleSignOnConfig returns the node configuration that trusts an issuer and assigns roles by rules.
+func singleSignOnConfig(issuer, rules string) string {
 	return fmt.Sprintf(`access:
   issuers:
     - issuer: %s
@@ -44,10 +44,10 @@ const roleRulesByGroup = `        - {group: platform, role: platform-admin}
 // request log is recorded in that tenant's audit log.
 func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	longParallelTest(t)
-	dex := idps.startDex(t, dexOptions{emails: []string{
+	dex := identityProviderDir.startDex(t, dexOptions{emails: []string{
 		"admin@bank.example", "revision@bank.example", "olga@fraud.example", "dan@fraud.example", "ruth@risk.example", "nobody@bank.example",
 	}})
-	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
+	n, upstream := startServer(t, singleSignOnConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
 	fraud, risk := n.createTenant("fraud", "{}", upstream), n.createTenant("risk", "{}", upstream)
 	served := n.chat(200, fraud.Key, minimalChatBody)
 	n.chat(200, risk.Key, minimalChatBody)
@@ -122,9 +122,9 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 func TestForgedUserTokensAreRejected(t *testing.T) {
 	longParallelTest(t)
 	users := []string{"dan@fraud.example", "ruth@risk.example"}
-	dex := idps.startDex(t, dexOptions{emails: users})
-	brief := idps.startDex(t, dexOptions{emails: users, tokenLifetime: "1s"})
-	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)+"  token: all\n"), startUpstream(t)
+	dex := identityProviderDir.startDex(t, dexOptions{emails: users})
+	brief := identityProviderDir.startDex(t, dexOptions{emails: users, tokenLifetime: "1s"})
+	n, upstream := startServer(t, singleSignOnConfig(dex.issuer, roleRulesByEmail)+"  token: all\n"), startUpstream(t)
 	n.createTenant("fraud", "{}", upstream)
 	admin, data := dex.issueToken(adminClientID, users[0]), dex.issueToken(inferenceClientID, users[0])
 
@@ -181,8 +181,8 @@ func TestForgedUserTokensAreRejected(t *testing.T) {
 // even though it was accepted before.
 func TestExpiredTokenIsRejectedAfterClockSkewAllowance(t *testing.T) {
 	longParallelTest(t)
-	dex := idps.startDex(t, dexOptions{emails: []string{"dan@fraud.example"}, tokenLifetime: "12s"})
-	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
+	dex := identityProviderDir.startDex(t, dexOptions{emails: []string{"dan@fraud.example"}, tokenLifetime: "12s"})
+	n, upstream := startServer(t, singleSignOnConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
 	n.chat(200, n.createTenant("fraud", "{}", upstream).Key, minimalChatBody) // Start the worker before the token's time begins to run.
 	token := dex.issueToken(inferenceClientID, "dan@fraud.example")
 	n.chat(200, token, minimalChatBody)
@@ -199,8 +199,8 @@ func TestExpiredTokenIsRejectedAfterClockSkewAllowance(t *testing.T) {
 // key keep working and all others get 503, never 401 or 200. API keys are unaffected.
 func TestSignInSurvivesIssuerKeyRotationAndUsesCachedKeysInOutage(t *testing.T) {
 	longParallelTest(t)
-	dex := idps.startDex(t, dexOptions{emails: []string{"dan@fraud.example", "olga@fraud.example"}, signingKeyLifetime: "4s"})
-	n, upstream := startServer(t, accessConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
+	dex := identityProviderDir.startDex(t, dexOptions{emails: []string{"dan@fraud.example", "olga@fraud.example"}, signingKeyLifetime: "4s"})
+	n, upstream := startServer(t, singleSignOnConfig(dex.issuer, roleRulesByEmail)), startUpstream(t)
 	key := n.createTenant("fraud", "{}", upstream)
 	first := dex.issueToken(inferenceClientID, "dan@fraud.example")
 	n.chat(200, first, minimalChatBody)
@@ -248,11 +248,11 @@ func TestSignInSurvivesIssuerKeyRotationAndUsesCachedKeysInOutage(t *testing.T) 
 
 func TestSAMLGroupsMapToRoles(t *testing.T) {
 	longParallelTest(t)
-	dex := idps.startDex(t, dexOptions{samlUsers: []idpUser{
+	dex := identityProviderDir.startDex(t, dexOptions{samlUsers: []idpUser{
 		{Email: "olga@fraud.example", Groups: []string{"fraud-leads", "canteen"}},
 		{Email: "guest@bank.example", Groups: []string{"canteen"}},
 	}})
-	n := startServer(t, accessConfig(dex.issuer, roleRulesByGroup))
+	n := startServer(t, singleSignOnConfig(dex.issuer, roleRulesByGroup))
 	n.createTenant("fraud", "{}", nil)
 	olga, guest := n.newCLIUser("olga@fraud.example"), n.newCLIUser("guest@bank.example")
 	olga.signIn()
@@ -276,7 +276,7 @@ func TestSignInWorksWithNodeJSOIDCProvider(t *testing.T) {
 		{Email: "olga@fraud.example", Groups: []string{"leads"}, Tenant: "fraud"},
 		{Email: "eve@other.example", Groups: []string{"leads"}, Tenant: "absent"},
 	})
-	n := startServer(t, accessConfig(op.issuer, "        - {group: leads, role: tenant-owner, tenant_claim: true}"))
+	n := startServer(t, singleSignOnConfig(op.issuer, "        - {group: leads, role: tenant-owner, tenant_claim: true}"))
 	n.createTenant("fraud", "{}", nil)
 	for i, how := range [][]string{nil, {"--device"}} {
 		olga := n.newCLIUser("olga@fraud.example")

@@ -84,7 +84,7 @@ func TestReapplyingTenantConfigUnderLoadKeepsLimitCounters(t *testing.T) {
 			}
 		}
 	})
-	s := n.sendBurst(key, 600, false, func(_ int, stream bool) string { return chatBody("x", streamField(stream)) })
+	s := n.sendBurst(key, 600, false, func(_ int, stream bool) string { return chatBody("x", streamJSONField(stream)) })
 	close(stop)
 	wg.Wait()
 	if s.countByStatus[200] != 100 || s.countByStatus[429] != 500 || applied == 0 {
@@ -97,7 +97,7 @@ func TestReapplyingTenantConfigUnderLoadKeepsLimitCounters(t *testing.T) {
 
 // The names of tenants and other configuration objects must be lowercase ASCII. Lookalike characters and file
 // system syntax are rejected.
-func TestInvalidObjectNamesAreRejected(t *testing.T) {
+func TestInvalidNamesOfTenantsAndOtherResourcesAreRejected(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)
 	for _, name := range []string{"аdmin", "Acme", `a\u200b`, "..", "a/b", "a b", strings.Repeat("a", 64), `\u202eemca`, "-a", "a_b", "a\\0"} {

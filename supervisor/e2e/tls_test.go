@@ -34,7 +34,7 @@ func TestInferenceAndAdminPortsServeTLS(t *testing.T) {
 	n.configure("tls: {cert_file: " + filepath.Join(dir, "crt") + ", key_file: " + filepath.Join(dir, "key") + "}")
 	n.start()
 	ca := []string{"--ca-file", filepath.Join(dir, "crt")}
-	n.mustRun(testbed.Tenant{Name: "bank"}.Manifests()+"---\n"+echoRoute, append([]string{"apply", "-f", "-"}, ca...)...)
+	n.mustRun(testbed.Tenant{Name: "bank"}.Manifests()+"---\n"+echoModelManifests, append([]string{"apply", "-f", "-"}, ca...)...)
 	key := n.createKey("bank", "prod", ca...)
 	for _, h2 := range []bool{false, true} {
 		conf := &tls.Config{RootCAs: pool}

@@ -44,7 +44,7 @@ func (s span) checkAttributes(t *testing.T, want ...otel.KeyValue) {
 
 // The collector receives spans for sampled and for failed requests, following OpenTelemetry's
 // semantic conventions, and never any text that a client supplied.
-func TestTracesDescribeRequestsWithoutClientText(t *testing.T) {
+func TestTracesDescribeRequestsButContainNoClientSuppliedText(t *testing.T) {
 	t.Parallel()
 	const card = "4111111111111111"
 	c, upstream := startCollector(t), startUpstream(t)
@@ -64,7 +64,7 @@ kind: Project
 metadata: {name: app, tenant: bank}
 spec: {environments: {prod: {log_content: masked}}}`)
 
-	served := n.chat(200, key.Key, chatBody("confidential", streamField(true)),
+	served := n.chat(200, key.Key, chatBody("confidential", streamJSONField(true)),
 		"Traceparent", traceparent(1, "01"), "Tracestate", "a=confidential", "X-Bulkhead-User", "confidential")
 	starred := n.chat(200, key.Key, chatBodyFor("any/"+card, "x"), "Traceparent", traceparent(2, "01"), "Tracestate", "a=confidential")
 	unsampled := []testbed.Response{
@@ -72,7 +72,7 @@ spec: {environments: {prod: {log_content: masked}}}`)
 		n.chat(200, key.Key, chatBody("x"), "Traceparent", traceparent(3, "00")),
 	}
 	spare := n.chat(200, key.Key, chatBodyFor("spare", "x"))
-	cut := n.chat(200, key.Key, chatBody("[[up cut=1]]", streamField(true)), "Traceparent", traceparent(4, "00"))
+	cut := n.chat(200, key.Key, chatBody("[[up cut=1]]", streamJSONField(true)), "Traceparent", traceparent(4, "00"))
 	unknown := n.chat(404, key.Key, chatBodyFor("confidential", "x"))
 	stranger := n.chat(401, "confidential", chatBody("x"))
 
@@ -136,7 +136,7 @@ spec: {environments: {prod: {log_content: masked}}}`)
 	}
 }
 
-func TestForwardedRequestFormsOneTrace(t *testing.T) {
+func TestRequestForwardedBetweenNodesFormsOneTrace(t *testing.T) {
 	longParallelTest(t)
 	c := startCollector(t)
 	cl := startCluster(t, 3, c.nodeConfig(1))

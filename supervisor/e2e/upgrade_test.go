@@ -88,7 +88,7 @@ func (c *cluster) restartUnderLoad(n *node, to, key string) {
 	c.waitUntilHealthy()
 	tr.stop()
 	if bad := tr.failures(); len(bad) > 0 {
-		c.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.servedIDs), id, bad[:1])
+		c.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.servedRequestIDs), id, bad[:1])
 	}
 }
 

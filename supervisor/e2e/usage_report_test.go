@@ -42,7 +42,7 @@ func TestUsageReportIncludesLatestRequests(t *testing.T) {
 	n.requireUsageWithoutWaiting("fresh", 3)
 }
 
-func TestUsageReportIncludesLatestRequestsOfOtherNodes(t *testing.T) {
+func TestUsageReportIncludesRequestsJustServedByOtherNodes(t *testing.T) {
 	longParallelTest(t)
 	c := startCluster(t, 3, delayedUsageFlushConfig)
 	key := c.runningNode().createTenant("fresh", "{}", startUpstream(t))

@@ -56,7 +56,7 @@ func TestModelWeightsReachEveryNodeAndAreDeletedWithTenant(t *testing.T) {
 	}
 }
 
-func TestPartialUploadIsDiscardedAfterCrash(t *testing.T) {
+func TestPartialModelWeightsUploadIsDiscardedAfterCrash(t *testing.T) {
 	t.Parallel()
 	n := startDevNode(t)
 	dir, digest, content := writeModelFile(t, 1<<20)

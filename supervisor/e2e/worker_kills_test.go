@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// pauseBetweenKills keeps the supervisor from treating the kills as a crash loop.
-const pauseBetweenKills = 150 * time.Millisecond
+// pauseBetweenWorkerKills keeps the supervisor from treating the kills as a crash loop.
+const pauseBetweenWorkerKills = 150 * time.Millisecond
 
 // A tenant's worker is killed while requests arrive. Requests that had not reached the provider are
 // served anyway, and none reaches it twice. Use -count for more kills.
@@ -46,7 +46,7 @@ func TestQueuedRequestsSurviveWorkerKills(t *testing.T) {
 		send(fmt.Sprint(i, " after"), "")
 		send(fmt.Sprint(i, " after, large"), large)
 		wg.Wait()
-		time.Sleep(pauseBetweenKills)
+		time.Sleep(pauseBetweenWorkerKills)
 	}
 	sent := map[string]int{}
 	for _, c := range upstream.Calls() {

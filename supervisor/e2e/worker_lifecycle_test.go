@@ -49,7 +49,7 @@ func TestKillingSupervisorEndsAllItsProcesses(t *testing.T) {
 	before := cgroupsOf(testbed.ProcessTree(n.Process.Pid)[1:])
 
 	n.kill()
-	n.checkNoLeaks()
+	n.checkNoLeakedResources()
 	n.start()
 	// The worker may notice the broken client connection before it dies. The request then counts as
 	// canceled and is charged by estimate.

@@ -8,12 +8,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// historyDays is the number of days before today that a Baseline covers. It is a whole number of weeks.
-const historyDays = 8 * 7
+// baselineHistoryDays is the number of days before today that a Baseline covers. It is a whole number of weeks.
+const baselineHistoryDays = 8 * 7
 
-// recentDays is the number of most recent days from which most statistics of a tenant's normal usage (Baseline)
+// baselineRecentDays is the number of most recent days from which most statistics of a tenant's normal usage (Baseline)
 // are computed.
-const recentDays = 4 * 7
+const baselineRecentDays = 4 * 7
 
 const (
 	// maxSteadySpendingDeviation is the largest day-to-day variation of cost (Baseline.LogDeviation) at which spending
@@ -114,7 +114,7 @@ func (b *Baseline) SpikeFactor() float64 {
 }
 
 // NewBaseline computes a baseline from past days. past[0] is yesterday.
-func NewBaseline(past *[historyDays]DailyUsage, today time.Time) Baseline {
+func NewBaseline(past *[baselineHistoryDays]DailyUsage, today time.Time) Baseline {
 	var b Baseline
 	for i := range past {
 		if past[i].Requests > 0 || past[i].Cost > 0 {
@@ -125,7 +125,7 @@ func NewBaseline(past *[historyDays]DailyUsage, today time.Time) Baseline {
 		}
 	}
 
-	weekday := func(i int) int { return (int(today.Weekday()) + historyDays - 1 - i) % 7 }
+	weekday := func(i int) int { return (int(today.Weekday()) + baselineHistoryDays - 1 - i) % 7 }
 	var medians [7]float64
 	for d := range medians {
 		var costs []float64
@@ -143,7 +143,7 @@ func NewBaseline(past *[historyDays]DailyUsage, today time.Time) Baseline {
 
 	var costs, deviations []float64
 	var requests, failed int64
-	for i := range recentDays {
+	for i := range baselineRecentDays {
 		d := &past[i]
 		requests += d.Requests
 		failed += d.Failed

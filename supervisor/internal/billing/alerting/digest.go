@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	digestHour     = 7       // hour of the day, in the tenant's time zone, at which the daily summary is due
-	maxDigestLines = 5       // maximum number of lines per section of the daily summary
-	maxDigestBytes = 3 << 10 // size limit of the daily summary, because a compromised worker can report long names
+	dailySummaryHour            = 7       // hour of the day, in the tenant's time zone, at which the daily summary is due
+	maxDailySummarySectionLines = 5       // maximum number of lines per section of the daily summary
+	maxDailySummaryBytes        = 3 << 10 // size limit of the daily summary, because a compromised worker can report long names
 )
 
-// dueDigest returns the summary of yesterday's usage as an alert if it is time to send it, the tenant had
+// dailySummaryIfDue returns the summary of yesterday's usage as an alert if it is time to send it, the tenant had
 // usage, and an AlertRule subscribes to it. It sets last.digestDone so that this happens once a day.
-func (m *Monitor) dueDigest(
+func (m *Monitor) dailySummaryIfDue(
 	ctx context.Context, view *state.View, t *state.Tenant, last *tenantEvaluationState, now time.Time,
 ) ([]command.Alert, error) {
-	if last.digestDone || now.Hour() < digestHour {
+	if last.dailySummaryHandled || now.Hour() < dailySummaryHour {
 		return nil, nil
 	}
-	a := newAlert(&Facts{Tenant: t.ID, Now: now}, command.DigestRule, Finding{Subject: Subject{levelTenant, string(t.ID)}})
+	a := newAlert(&Facts{Tenant: t.ID, Now: now}, command.DigestRule, Finding{Subject: Subject{subjectLevelTenant, string(t.ID)}})
 	for _, s := range sinksFor(view, t.ID) {
 		if s.Format != "" && s.subscribesTo(command.DigestRule) {
 			a.Sinks = append(a.Sinks, s.id)
@@ -36,19 +36,19 @@ func (m *Monitor) dueDigest(
 	}
 	_, exists := view.Alert(t.ID, a.ID)
 	if exists || a.Sinks == nil {
-		last.digestDone = true
+		last.dailySummaryHandled = true
 		return nil, nil
 	}
-	f, err := m.collectFacts(t.ID, now.AddDate(0, 0, -1), nil)
+	f, err := m.collectAlertRuleInputs(t.ID, now.AddDate(0, 0, -1), nil)
 	if err != nil {
 		return nil, err
 	}
-	last.digestDone = true
+	last.dailySummaryHandled = true
 	if len(f.Today) == 0 {
 		return nil, nil
 	}
-	text := m.formatDigest(ctx, view, f)
-	a.Text = strings.ToValidUTF8(text[:min(len(text), maxDigestBytes)], "")
+	text := m.formatDailySummary(ctx, view, f)
+	a.Text = strings.ToValidUTF8(text[:min(len(text), maxDailySummaryBytes)], "")
 	return []command.Alert{a}, nil
 }
 
@@ -56,34 +56,34 @@ func (m *Monitor) dueDigest(
 // failures, the most expensive services, the most heavily used monthly limits, and the alerts.
 func (m *Monitor) Digest(ctx context.Context, id bulkhead.TenantID, now time.Time) (string, error) {
 	view := m.cfg.Cluster.State().View()
-	f, err := m.collectFacts(id, now.In(ledger.TimeZone(view, id)).AddDate(0, 0, -1), nil)
+	f, err := m.collectAlertRuleInputs(id, now.In(ledger.TimeZone(view, id)).AddDate(0, 0, -1), nil)
 	if err != nil {
 		return "", err
 	}
-	return m.formatDigest(ctx, view, f), nil
+	return m.formatDailySummary(ctx, view, f), nil
 }
 
-// formatDigest returns the text of the daily usage summary for the day that f describes.
-func (m *Monitor) formatDigest(ctx context.Context, view *state.View, f *Facts) string {
-	tenantSubject := Subject{levelTenant, string(f.Tenant)}
+// formatDailySummary returns the text of the daily usage summary for the day that f describes.
+func (m *Monitor) formatDailySummary(ctx context.Context, view *state.View, f *Facts) string {
+	tenantSubject := Subject{subjectLevelTenant, string(f.Tenant)}
 	total, baseline := f.Today[tenantSubject], f.Baselines[tenantSubject]
 	day := f.Now.Format(time.DateOnly)
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %s: %s for %d requests", f.Tenant, day, f.formatMoney(total.Cost), total.Requests)
-	if baseline.Days >= minHistoryDays {
+	if baseline.Days >= minHistoryDaysForBaseline {
 		fmt.Fprintf(&b, "; a %s usually costs %s", f.Now.Weekday(), f.formatMoney(baseline.WeekdayMedian))
 	}
 	fmt.Fprintf(&b, "\nFailed: %d. Rejected by limits: %d. Retries: %d.\n", total.Failed, total.Refused, total.Retried)
 
 	writeSection := func(title string, lines []string) {
 		if len(lines) > 0 {
-			fmt.Fprintf(&b, "\n%s\n  %s\n", title, strings.Join(lines[:min(len(lines), maxDigestLines)], "\n  "))
+			fmt.Fprintf(&b, "\n%s\n  %s\n", title, strings.Join(lines[:min(len(lines), maxDailySummarySectionLines)], "\n  "))
 		}
 	}
 	var services []Subject
 	var lines, limitLines, alertLines []string
 	for s := range f.Today {
-		if s.Level == levelAccount {
+		if s.Level == subjectLevelServiceAccount {
 			services = append(services, s)
 		}
 	}

@@ -29,18 +29,18 @@ func (s Subject) String() string { return s.Level + " " + s.Name }
 
 // The kinds of entity that an alert can be about, which are the values of Subject.Level.
 const (
-	levelTenant  = "tenant"
-	levelAccount = "service account"
-	levelModel   = "model"
+	subjectLevelTenant         = "tenant"
+	subjectLevelServiceAccount = "service account"
+	subjectLevelModel          = "model"
 )
 
 // maxEvaluatedModels limits the number of models that are evaluated, because a compromised worker can report
 // any number of them. Models beyond the limit have no history and therefore appear to be new.
 const maxEvaluatedModels = 10_000
 
-// collectFacts reads the tenant's usage of the day of now. If baselines is nil and there is any usage
+// collectAlertRuleInputs reads the tenant's usage of the day of now. If baselines is nil and there is any usage
 // on that day, it also computes the baselines from the preceding days.
-func (m *Monitor) collectFacts(id bulkhead.TenantID, now time.Time, baselines map[Subject]Baseline) (*Facts, error) {
+func (m *Monitor) collectAlertRuleInputs(id bulkhead.TenantID, now time.Time, baselines map[Subject]Baseline) (*Facts, error) {
 	f := &Facts{Tenant: id, Now: now, Today: map[Subject]DailyUsage{}, Baselines: baselines}
 	err := m.forEachUsage(id, now, 0, 0, func(s Subject, _ int, r *ledger.Row, hour int) {
 		u := f.Today[s]
@@ -51,14 +51,14 @@ func (m *Monitor) collectFacts(id bulkhead.TenantID, now time.Time, baselines ma
 		return f, err
 	}
 	f.Baselines = map[Subject]Baseline{}
-	past := map[Subject]*[historyDays]DailyUsage{}
-	err = m.forEachUsage(id, now, historyDays, 1, func(s Subject, ago int, r *ledger.Row, hour int) {
-		if s.Level == levelModel {
+	past := map[Subject]*[baselineHistoryDays]DailyUsage{}
+	err = m.forEachUsage(id, now, baselineHistoryDays, 1, func(s Subject, ago int, r *ledger.Row, hour int) {
+		if s.Level == subjectLevelModel {
 			f.Baselines[s] = Baseline{Days: ago} // For a model, the alert rules only need to know whether it is new.
 			return
 		}
 		if past[s] == nil {
-			past[s] = new([historyDays]DailyUsage)
+			past[s] = new([baselineHistoryDays]DailyUsage)
 		}
 		past[s][ago-1].add(r, hour)
 	})
@@ -68,13 +68,13 @@ func (m *Monitor) collectFacts(id bulkhead.TenantID, now time.Time, baselines ma
 	return f, err
 }
 
-// usageFunc receives one row of a usage report and the subject (such as a tenant, key or model) that it counts
+// usageRowVisitor receives one row of a usage report and the subject (such as a tenant, key or model) that it counts
 // for. hour is the row's hour of the day, or -1 if it is unknown.
-type usageFunc func(s Subject, daysAgo int, r *ledger.Row, hour int)
+type usageRowVisitor func(s Subject, daysAgo int, r *ledger.Row, hour int)
 
 // forEachUsage calls fn with the tenant's usage rows between first and last days ago, once for each Subject
 // that a row counts for. Each model gets a single row for the whole range, attributed to the last day.
-func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last int, fn usageFunc) error {
+func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last int, fn usageRowVisitor) error {
 	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, time.UTC)
 	q := ledger.Query{
 		By:     []string{"hour", "tenant", "project", "env", "service_account", "key", "profile"},
@@ -98,12 +98,12 @@ func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last 
 		if err != nil {
 			hour = -1
 		}
-		subjects := []Subject{{levelTenant, v[1]}}
+		subjects := []Subject{{subjectLevelTenant, v[1]}}
 		if project := v[2]; project != "" { // It is empty if the state does not know the key's project.
 			subjects = append(subjects,
 				Subject{"project", project},
 				Subject{"environment", project + "/" + v[3]},
-				Subject{levelAccount, project + "/" + v[4]},
+				Subject{subjectLevelServiceAccount, project + "/" + v[4]},
 				Subject{"key", v[5]},
 			)
 		}
@@ -115,7 +115,7 @@ func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last 
 	rows, err = m.cfg.Usage.Report(q)
 	for i := range rows {
 		if v := rows[i].Values; v[0] != "" && v[2] == "" { // Skip rejected requests and GPU time.
-			fn(Subject{levelModel, v[0] + "/" + v[1]}, last, &rows[i], -1)
+			fn(Subject{subjectLevelModel, v[0] + "/" + v[1]}, last, &rows[i], -1)
 		}
 	}
 	return err

@@ -19,7 +19,7 @@ import (
 
 // The tenant acme has more AlertRules than the maximum number of recipients of one alert, and its worker reports
 // limits with very long names. Both acme and globex must still get their alerts.
-func TestHostileTenantDoesNotSuppressOtherAlerts(t *testing.T) {
+func TestMaliciousTenantCannotSuppressAlertsOfOtherTenants(t *testing.T) {
 	w := newMonitorFixture(t)
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "globex"},
 		Spec: &manifest.Tenant{Owner: "o@globex.example", CostCenter: "CC-2"}})
@@ -79,7 +79,7 @@ func TestSlackMarkupIsEscapedAndRedirectsAreNotFollowed(t *testing.T) {
 
 // A compromised worker can report any number of models. The leader, which all tenants share, must use
 // little memory for each of them.
-func TestManyModelNamesInUsageNeedLittleMemoryEach(t *testing.T) {
+func TestAlertEvaluationUsesLittleMemoryPerReportedModelName(t *testing.T) {
 	w := newMonitorFixture(t)
 	const batchSize = 1000
 	models := 10 * batchSize

@@ -54,7 +54,7 @@ type Config struct {
 
 const (
 	evaluationInterval   = time.Minute
-	workerTimeout        = 5 * time.Second // time limit for a query to a tenant's worker
+	workerQueryTimeout   = 5 * time.Second // time limit for a query to a tenant's worker
 	maxConcurrentTenants = 8               // number of tenants that are evaluated concurrently
 	// maxAlertsPerRule limits the alerts that one rule raises per tenant and day, because a compromised worker can
 	// invent any number of names to alert about.
@@ -64,10 +64,10 @@ const (
 // Monitor raises alerts and delivers them. Evaluate and SendPending may run concurrently with each
 // other, but not with themselves.
 type Monitor struct {
-	cfg              Config
-	progressByTenant map[bulkhead.TenantID]tenantEvaluationState
-	backoffsBySink   map[string]backoff // retry state of each failing alert destination, by sink ID
-	alertsRaised     chan struct{}      // signals that there are new alerts to send; has a buffer of one
+	cfg                     Config
+	evaluationStateByTenant map[bulkhead.TenantID]tenantEvaluationState
+	backoffsBySink          map[string]backoff // retry state of each failing alert destination, by sink ID
+	alertsRaised            chan struct{}      // signals that there are new alerts to send; has a buffer of one
 
 	FailingSeconds *prometheus.GaugeVec // time for which each alert rule has been failing to deliver
 }
@@ -77,16 +77,16 @@ type tenantEvaluationState struct {
 	day                   string
 	lastEvaluatedUsageSeq uint64 // sequence number of the tenant's last usage record that has been evaluated
 	baselines             map[Subject]Baseline
-	digestDone            bool // yesterday's usage summary has been queued for sending or is not needed
+	dailySummaryHandled   bool // yesterday's usage summary has been queued for sending or is not needed
 }
 
 // New returns a Monitor. It does nothing until Run is called.
 func New(cfg Config) *Monitor {
 	return &Monitor{
-		cfg:              cfg,
-		progressByTenant: map[bulkhead.TenantID]tenantEvaluationState{},
-		backoffsBySink:   map[string]backoff{},
-		alertsRaised:     make(chan struct{}, 1),
+		cfg:                     cfg,
+		evaluationStateByTenant: map[bulkhead.TenantID]tenantEvaluationState{},
+		backoffsBySink:          map[string]backoff{},
+		alertsRaised:            make(chan struct{}, 1),
 		FailingSeconds: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "bulkhead_alert_delivery_failing_seconds",
 			Help: "Time for which an alert rule has been failing to deliver its alerts. Only the leader reports it.",
@@ -103,7 +103,7 @@ func (m *Monitor) Run(ctx context.Context) {
 			m.FailingSeconds.Reset()
 		})
 	})
-	m.runWhileLeader(ctx, "failed to evaluate alert rules", nil, m.Evaluate, func() { clear(m.progressByTenant) })
+	m.runWhileLeader(ctx, "failed to evaluate alert rules", nil, m.Evaluate, func() { clear(m.evaluationStateByTenant) })
 	sender.Wait()
 }
 
@@ -143,7 +143,7 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 		if !ok || t.Erasing {
 			continue
 		}
-		before := m.progressByTenant[id]
+		before := m.evaluationStateByTenant[id]
 		g.Go(func() error {
 			last := before
 			alerts, err := m.evaluateTenant(ctx, view, &t, &last, now.In(ledger.TimeZone(view, id)))
@@ -163,7 +163,7 @@ func (m *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 		})
 	}
 	g.Wait()
-	m.progressByTenant = next
+	m.evaluationStateByTenant = next
 	return errors.Join(errs...)
 }
 
@@ -175,19 +175,19 @@ func (m *Monitor) evaluateTenant(
 	if day := now.Format(time.DateOnly); last.day != day {
 		*last = tenantEvaluationState{day: day}
 	}
-	digest, err := m.dueDigest(ctx, view, t, last, now)
+	digest, err := m.dailySummaryIfDue(ctx, view, t, last, now)
 	if err != nil || last.lastEvaluatedUsageSeq == t.AppliedSeq {
 		return digest, err
 	}
-	f, err := m.collectFacts(t.ID, now, last.baselines)
+	f, err := m.collectAlertRuleInputs(t.ID, now, last.baselines)
 	if err != nil {
 		return digest, err
 	}
 	// On a new leader's first evaluation all usage looks new, so the worker is not queried. Later, new usage
 	// means that the worker is running, so the query does not start the worker of an idle tenant.
-	if len(m.progressByTenant) > 0 && len(f.Today) > 0 {
+	if len(m.evaluationStateByTenant) > 0 && len(f.Today) > 0 {
 		f.Limits = m.queryLimits(ctx, t.ID)
-		queryCtx, cancel := context.WithTimeout(ctx, workerTimeout)
+		queryCtx, cancel := context.WithTimeout(ctx, workerQueryTimeout)
 		defer cancel()
 		if f.KeyNetworks, err = m.cfg.KeyNetworks(queryCtx, t.ID); err != nil {
 			m.cfg.Log.Warn("failed to query key networks", zap.String("tenant", string(t.ID)), zap.Error(err))
@@ -200,7 +200,7 @@ func (m *Monitor) evaluateTenant(
 // queryLimits returns the daily and monthly limits that the tenant's worker reports. It drops entries
 // with oversized or unprintable text, because the worker may be compromised.
 func (m *Monitor) queryLimits(ctx context.Context, id bulkhead.TenantID) []control.LimitStatus {
-	ctx, cancel := context.WithTimeout(ctx, workerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, workerQueryTimeout)
 	defer cancel()
 	list, err := m.cfg.Limits(ctx, id)
 	if err != nil {

@@ -139,22 +139,22 @@ func (w *monitorFixture) newMonitor(usage interface {
 		Cluster: w.Cluster, Usage: usage, RecordAudit: w.AuditRecorder.Record, OpenCredential: w.Box.OpenCredential,
 		IsLeader: func() bool { return true }, Log: zap.NewNop(),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
-			w.recordQuery(ctx)
+			w.recordWorkerQueryDeadline(ctx)
 			return admin.QueryLimits(ctx, w.Workers, tenant, nil)
 		},
 		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
-			w.recordQuery(ctx)
+			w.recordWorkerQueryDeadline(ctx)
 			return admin.QueryKeyNetworks(ctx, w.Workers, tenant)
 		},
 	})
 }
 
-func (w *monitorFixture) recordQuery(ctx context.Context) {
+func (w *monitorFixture) recordWorkerQueryDeadline(ctx context.Context) {
 	_, ends := ctx.Deadline()
 	w.queryHadDeadline = append(w.queryHadDeadline, ends)
 }
 
-func TestWorkerQueriesHaveDeadlines(t *testing.T) {
+func TestAlertMonitorQueriesWorkersWithATimeout(t *testing.T) {
 	w := newMonitorFixture(t)
 	w.changeLeader(t)
 	w.evaluate(t)
@@ -206,7 +206,7 @@ func TestBudgetThresholdAlertsOncePerPeriod(t *testing.T) {
 	}
 }
 
-func TestEachRuleFiresOnlyOnItsCondition(t *testing.T) {
+func TestEachBuiltInAlertRuleFiresOnlyOnItsCondition(t *testing.T) {
 	many := func(w *monitorFixture, daysAgo, n int, change func(*receipt.Receipt)) {
 		for range n {
 			w.recordRequest(t, daysAgo, change)
@@ -480,7 +480,7 @@ func TestSlackGetsAlertOnceAndAlertmanagerUntilItEnds(t *testing.T) {
 }
 
 // Only an administrator may set allow_private, so a tenant's AlertRule cannot reach the platform's network.
-func TestPrivateDestinationRequiresAllowPrivate(t *testing.T) {
+func TestAlertIsSentToPrivateIPAddressOnlyIfExplicitlyAllowed(t *testing.T) {
 	w, r := newMonitorFixture(t), newReceiver(t)
 	for _, spec := range []*manifest.AlertRule{
 		{Format: manifest.FormatSlack, URL: r.URL},
@@ -547,7 +547,7 @@ func TestAlertsAreDeferredDuringQuietHours(t *testing.T) {
 	}
 }
 
-func TestAlertIsRaisedOnlyAfterItIsAudited(t *testing.T) {
+func TestAlertIsRaisedOnlyAfterItIsWrittenToAuditLog(t *testing.T) {
 	w := newMonitorFixture(t)
 	w.AuditRecorder.Fail(func(audit.Event) error { return errors.New("full disk") })
 	w.recordRequest(t, 0, makeUnpriced)
@@ -560,7 +560,7 @@ func TestAlertIsRaisedOnlyAfterItIsAudited(t *testing.T) {
 	w.expectAlerts(t, "unpriced tenant acme")
 }
 
-func TestSuspendActionBlocksRequestsUntilAcknowledged(t *testing.T) {
+func TestSuspendingAlertBlocksRequestsUntilAlertIsAcknowledged(t *testing.T) {
 	w := newMonitorFixture(t)
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "stop"},
 		Spec: &manifest.AlertRule{Rules: []string{"budget"}, Percent: 80, Action: manifest.ActionSuspend}})

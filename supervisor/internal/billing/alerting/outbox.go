@@ -94,7 +94,7 @@ func (m *Monitor) SendPending(ctx context.Context, now time.Time) error {
 			continue
 		}
 		wg.Go(func() {
-			err := m.flushSink(ctx, &s, now)
+			err := m.sendPendingAlertsToSink(ctx, &s, now)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
@@ -146,9 +146,9 @@ func (m *Monitor) SendTest(ctx context.Context, ref manifest.Ref) error {
 	}})
 }
 
-// flushSink sends the pending alerts of one destination, oldest first, and records in the cluster state which of
+// sendPendingAlertsToSink sends the pending alerts of one destination, oldest first, and records in the cluster state which of
 // them were delivered.
-func (m *Monitor) flushSink(ctx context.Context, s *alertSink, now time.Time) error {
+func (m *Monitor) sendPendingAlertsToSink(ctx context.Context, s *alertSink, now time.Time) error {
 	var due, sent []command.Alert
 	for _, a := range s.view.Alerts(s.ref.Tenant) {
 		// Alertmanager expects an active alert to be repeated until it ends.

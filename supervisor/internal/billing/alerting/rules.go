@@ -27,46 +27,46 @@ type rule struct {
 
 // Thresholds below which the built-in alert rules do not fire.
 const (
-	minSpikeCost        = 5  // lowest daily cost that can count as a spike, in units of the currency
-	minRequestsForAlert = 20 // fewest requests in a day for which the rules that count requests fire
-	minActiveDays       = 14 // days with usage in the last 4 weeks that a comparison with the baseline needs
-	minHistoryDays      = 7  // days that must pass after the first use before usage is compared with past usage
+	minDailyCostForSpikeAlert = 5  // lowest daily cost that can count as a spike, in units of the currency
+	minRequestsForAlert       = 20 // fewest requests in a day for which the rules that count requests fire
+	minActiveDaysForBaseline  = 14 // days with usage in the last 4 weeks that a comparison with the baseline needs
+	minHistoryDaysForBaseline = 7  // days that must pass after the first use before usage is compared with past usage
 )
 
 // rules lists the built-in alert conditions. To add one, add an entry here and write its evaluate function.
 var rules = [...]rule{
 	{"budget", "50, 80, 95 or 100 % of a daily or monthly limit is used", findReachedBudgetThresholds},
-	{"projection", "the monthly cost will exceed its limit if spending continues as usual", findProjectedOverruns},
+	{"projection", "the monthly cost will exceed its limit if spending continues as usual", findProjectedBudgetOverruns},
 	{"spike", "the day's cost is more than 3 times the third highest of the last 4 weeks",
-		ruleForEachSubject(checkCostSpike, levelTenant, levelAccount)},
+		ruleForEachSubject(checkCostSpike, subjectLevelTenant, subjectLevelServiceAccount)},
 	{"unusual", "the day's cost is far above the usual cost for its weekday, after steady spending",
-		ruleForEachSubject(checkUnusualCost, levelTenant, levelAccount)},
+		ruleForEachSubject(checkUnusualCost, subjectLevelTenant, subjectLevelServiceAccount)},
 	{
 		"prompts",
 		"prompts are more than 3 times as long as on any day of the last 4 weeks",
-		ruleForEachSubject(checkPromptSize, levelAccount),
+		ruleForEachSubject(checkPromptSize, subjectLevelServiceAccount),
 	},
-	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", ruleForEachSubject(checkOffHours, levelAccount)},
-	{"new_model", "an upstream model is used for the first time in 8 weeks", ruleForEachSubject(checkNewModel, levelModel)},
-	{"key_networks", "a key is used from several networks, so it may be shared or leaked (once a month)", findSharedKeys},
-	{"errors", "a quarter of the requests fail, far more than usual", ruleForEachSubject(checkErrors, levelAccount)},
-	{"retries", "a quarter of the requests need a retry", ruleForEachSubject(checkRetries, levelAccount)},
+	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", ruleForEachSubject(checkOffHoursUsage, subjectLevelServiceAccount)},
+	{"new_model", "an upstream model is used for the first time in 8 weeks", ruleForEachSubject(checkNewModel, subjectLevelModel)},
+	{"key_networks", "a key is used from several networks, so it may be shared or leaked (once a month)", findKeysUsedFromManyNetworks},
+	{"errors", "a quarter of the requests fail, far more than usual", ruleForEachSubject(checkRequestFailureRate, subjectLevelServiceAccount)},
+	{"retries", "a quarter of the requests need a retry", ruleForEachSubject(checkRetryRate, subjectLevelServiceAccount)},
 	{
 		"refusals",
 		"half of the requests exceed a limit, which is too low or hit by a retry loop",
-		ruleForEachSubject(checkRejections, levelAccount),
+		ruleForEachSubject(checkLimitRejectionRate, subjectLevelServiceAccount),
 	},
-	{"unpriced", "some usage has no price and is therefore not billed", ruleForEachSubject(checkUnpricedUsage, levelTenant)},
-	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", ruleForEachSubject(checkUnknownCharges, levelTenant)},
+	{"unpriced", "some usage has no price and is therefore not billed", ruleForEachSubject(checkUnpricedUsage, subjectLevelTenant)},
+	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", ruleForEachSubject(checkUnknownCharges, subjectLevelTenant)},
 }
 
-// subjectCheck tests an alert condition for one Subject, such as a tenant or a model, given its usage today
+// alertConditionFunc tests an alert condition for one Subject, such as a tenant or a model, given its usage today
 // and its normal usage. It returns a description of the problem, or "" if there is none.
-type subjectCheck func(f *Facts, today *DailyUsage, baseline *Baseline) string
+type alertConditionFunc func(f *Facts, today *DailyUsage, baseline *Baseline) string
 
 // ruleForEachSubject returns a rule function that applies check to every entity of the given kinds (levels), such
 // as every service account.
-func ruleForEachSubject(check subjectCheck, levels ...string) func(*Facts) []Finding {
+func ruleForEachSubject(check alertConditionFunc, levels ...string) func(*Facts) []Finding {
 	return func(f *Facts) (out []Finding) {
 		for s, today := range f.Today {
 			if !slices.Contains(levels, s.Level) {
@@ -82,8 +82,8 @@ func ruleForEachSubject(check subjectCheck, levels ...string) func(*Facts) []Fin
 }
 
 func checkCostSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
-	threshold := float64(minSpikeCost)
-	if baseline.DaysWithCost < minActiveDays {
+	threshold := float64(minDailyCostForSpikeAlert)
+	if baseline.DaysWithCost < minActiveDaysForBaseline {
 		threshold *= 10 // The history is too short for a reliable comparison.
 	}
 	if today.Cost <= threshold || today.Cost <= 3*baseline.ThirdHighestCost {
@@ -94,9 +94,9 @@ func checkCostSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
 }
 
 func checkUnusualCost(f *Facts, today *DailyUsage, baseline *Baseline) string {
-	isSteady := baseline.DaysWithCost >= minActiveDays && baseline.LogDeviation <= maxSteadySpendingDeviation && baseline.WeekdayMedian > 0
+	isSteady := baseline.DaysWithCost >= minActiveDaysForBaseline && baseline.LogDeviation <= maxSteadySpendingDeviation && baseline.WeekdayMedian > 0
 	isSpike := today.Cost > 3*baseline.ThirdHighestCost // checkCostSpike already alerts on such a day.
-	isHigh := today.Cost > minSpikeCost && today.Cost > baseline.WeekdayMedian*baseline.SpikeFactor()
+	isHigh := today.Cost > minDailyCostForSpikeAlert && today.Cost > baseline.WeekdayMedian*baseline.SpikeFactor()
 	if !isSteady || isSpike || !isHigh {
 		return ""
 	}
@@ -112,23 +112,23 @@ func checkPromptSize(_ *Facts, today *DailyUsage, baseline *Baseline) string {
 		today.meanPromptTokens(), baseline.MaxMeanPrompt)
 }
 
-func checkOffHours(_ *Facts, today *DailyUsage, baseline *Baseline) string {
+func checkOffHoursUsage(_ *Facts, today *DailyUsage, baseline *Baseline) string {
 	n, firstHour := today.offHoursRequests(baseline.ActiveHours)
-	if n < minRequestsForAlert || baseline.ActiveDays < minActiveDays {
+	if n < minRequestsForAlert || baseline.ActiveDays < minActiveDaysForBaseline {
 		return ""
 	}
 	return fmt.Sprintf("has had %d requests outside its usual hours, starting at %02d:00", n, firstHour)
 }
 
 func checkNewModel(f *Facts, today *DailyUsage, baseline *Baseline) string {
-	isNewTenant := f.Baselines[Subject{levelTenant, string(f.Tenant)}].Days < minHistoryDays
+	isNewTenant := f.Baselines[Subject{subjectLevelTenant, string(f.Tenant)}].Days < minHistoryDaysForBaseline
 	if isNewTenant || today.Served == 0 || baseline.Days != 0 {
 		return ""
 	}
 	return fmt.Sprintf("is used for the first time in 8 weeks: %d requests today", today.Requests)
 }
 
-func findSharedKeys(f *Facts) (out []Finding) {
+func findKeysUsedFromManyNetworks(f *Facts) (out []Finding) {
 	for key, networks := range f.KeyNetworks {
 		if s := (Subject{"key", string(key)}); f.Today[s].Requests >= minRequestsForAlert {
 			text := fmt.Sprintf("is used from %d networks; see bulkhead logs --by key_id,client", networks)
@@ -138,7 +138,7 @@ func findSharedKeys(f *Facts) (out []Finding) {
 	return out
 }
 
-func checkErrors(_ *Facts, today *DailyUsage, baseline *Baseline) string {
+func checkRequestFailureRate(_ *Facts, today *DailyUsage, baseline *Baseline) string {
 	usualFailures := baseline.FailureRate * float64(today.Requests)
 	if !today.isSignificantShareOfRequests(today.Failed, 4) || float64(today.Failed) <= 2*usualFailures {
 		return ""
@@ -146,14 +146,14 @@ func checkErrors(_ *Facts, today *DailyUsage, baseline *Baseline) string {
 	return fmt.Sprintf("has had %d of %d requests fail today", today.Failed, today.Requests)
 }
 
-func checkRetries(_ *Facts, today *DailyUsage, _ *Baseline) string {
+func checkRetryRate(_ *Facts, today *DailyUsage, _ *Baseline) string {
 	if !today.isSignificantShareOfRequests(today.Retried, 4) {
 		return ""
 	}
 	return fmt.Sprintf("has needed %d retries for %d requests today", today.Retried, today.Requests)
 }
 
-func checkRejections(_ *Facts, today *DailyUsage, _ *Baseline) string {
+func checkLimitRejectionRate(_ *Facts, today *DailyUsage, _ *Baseline) string {
 	if !today.isSignificantShareOfRequests(today.Refused, 2) {
 		return ""
 	}
@@ -196,14 +196,14 @@ func findReachedBudgetThresholds(f *Facts) (out []Finding) {
 	return out
 }
 
-// findProjectedOverruns reports the monthly budgets that are not exhausted yet but are projected to be.
-func findProjectedOverruns(f *Facts) (out []Finding) {
+// findProjectedBudgetOverruns reports the monthly budgets that are not exhausted yet but are projected to be.
+func findProjectedBudgetOverruns(f *Facts) (out []Finding) {
 	for _, c := range f.Limits {
 		s := Subject{c.Level, c.Name}
 		baseline := f.Baselines[s]
 		projected := baseline.MonthToDate + max(f.Today[s].Cost, baseline.WeekdayMedian) + baseline.RestOfMonth
 		willExceed := projected > parseDecimal(c.Max) && parseDecimal(c.Used) < parseDecimal(c.Max)
-		if c.Limit == "cost"+monthlyLimitSuffix && baseline.Days >= minHistoryDays && willExceed {
+		if c.Limit == "cost"+monthlyLimitSuffix && baseline.Days >= minHistoryDaysForBaseline && willExceed {
 			text := fmt.Sprintf("is projected to cost %s by the end of the month; its limit is %s", f.formatMoney(projected), c.Max)
 			out = append(out, Finding{Subject: s, Text: text, Monthly: true})
 		}

@@ -38,7 +38,7 @@ func (k *spendingProfile) randomCost(r *rand.Rand, d time.Weekday) float64 {
 
 // This test simulates five spending profiles and bounds how often the two cost rules fire on ordinary
 // days and how often they miss an expensive day.
-func TestCostRulesMeetFalseAlarmAndDetectionTargets(t *testing.T) {
+func TestCostAlertsRarelyFireOnNormalDaysAndDetectExpensiveDays(t *testing.T) {
 	const tenants, days = 60, 85
 	for _, k := range []spendingProfile{
 		{"calm", 100, 100, 0.2, 0, 0.05, 0.6, map[string]float64{"spike": 0.97, "unusual": 0.85}},

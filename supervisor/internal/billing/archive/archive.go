@@ -54,9 +54,9 @@ const (
 	// monthlyStatementDelay is how long after the end of a month its bill (statement) is issued. Usage that is
 	// reported later goes into the next statement.
 	monthlyStatementDelay = 3 * 24 * time.Hour
-	// fileLostTimeout is how long this node tries to fetch a file that is not replicated before it treats
+	// missingFileFetchTimeout is how long this node tries to fetch a file that is not replicated before it treats
 	// the file as lost.
-	fileLostTimeout = 24 * time.Hour
+	missingFileFetchTimeout = 24 * time.Hour
 	// maxPastMonthsWithStatement is the number of past months that get their own statement. The earliest statement
 	// includes all older usage, because a compromised worker can report any date.
 	maxPastMonthsWithStatement = 36
@@ -198,7 +198,7 @@ func (a *Archive) archiveNextStep(
 	var archivedRows []state.UsageRow
 	if last != nil {
 		err = a.Rows(last, nil, func(r *state.UsageRow) { archivedRows = append(archivedRows, *r) })
-		if err != nil && now.Sub(a.startedAt) > fileLostTimeout && !isReplicated(last) {
+		if err != nil && now.Sub(a.startedAt) > missingFileFetchTimeout && !isReplicated(last) {
 			archivedRows, err = view.ArchivedTotals(last), nil
 		}
 	}

@@ -372,7 +372,7 @@ func TestUsageRowsAreDeletedOnlyAfterTheirArchiveFileIsReplicated(t *testing.T) 
 	}
 }
 
-func TestVeryOldUsageIsBilledOnASingleStatement(t *testing.T) {
+func TestUsageFromManyYearsAgoIsCombinedOnOneMonthlyBill(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
 	for year := range 50 {
@@ -388,7 +388,7 @@ func TestVeryOldUsageIsBilledOnASingleStatement(t *testing.T) {
 
 // A billing correction appears on the first statement that is issued after it was made, even if the month in
 // which it was made had no statement.
-func TestCorrectionsAreChargedOnce(t *testing.T) {
+func TestEachBillingCorrectionAppearsOnExactlyOneMonthlyBill(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "Europe/Berlin")
 	zone, err := time.LoadLocation("Europe/Berlin")
@@ -429,7 +429,7 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 
 // Verification fails for a changed byte, and also for a validly signed monthly bill whose lines do not add up to
 // its total.
-func TestTamperedStatementIsRejected(t *testing.T) {
+func TestTamperedBillingStatementFailsVerification(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
 	f.CommitReceipts(t, newReceipt("2026-01-31", 1_250_000_000_000))

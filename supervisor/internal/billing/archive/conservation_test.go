@@ -92,12 +92,12 @@ func (s totalsByKey) addLine(t *testing.T, tenant, time string, line []byte) {
 // monthEndSimulation is a cluster whose tenants, in several time zones, have usage around month ends.
 type monthEndSimulation struct {
 	*admintest.Fixture
-	t          *testing.T
-	rand       *rand.Rand
-	now        time.Time
-	timeZones  map[bulkhead.TenantID]string
-	wantTotals totalsByKey
-	committed  []*command.CommitReceipts
+	t                *testing.T
+	rand             *rand.Rand
+	now              time.Time
+	timeZones        map[bulkhead.TenantID]string
+	wantTotals       totalsByKey
+	committedBatches []*command.CommitReceipts
 }
 
 func newMonthEndSimulation(t *testing.T, seed uint64) (*monthEndSimulation, note.Verifier) {
@@ -115,7 +115,7 @@ func newMonthEndSimulation(t *testing.T, seed uint64) (*monthEndSimulation, note
 	}
 	f.Cluster.SetProposeHook(func(c command.Command) error {
 		if b, ok := c.(*command.CommitReceipts); ok {
-			m.committed = append(m.committed, b)
+			m.committedBatches = append(m.committedBatches, b)
 		}
 		return nil
 	})
@@ -173,8 +173,8 @@ func (m *monthEndSimulation) commitUsage() {
 
 // replayBatches submits already committed batches of usage records to Raft again, as happens when a response is lost.
 func (m *monthEndSimulation) replayBatches() {
-	for range min(len(m.committed), 3) {
-		b := m.committed[m.rand.IntN(len(m.committed))]
+	for range min(len(m.committedBatches), 3) {
+		b := m.committedBatches[m.rand.IntN(len(m.committedBatches))]
 		_, err := m.Cluster.Propose(m.t.Context(), b)
 		apiErr, ok := errors.AsType[*bulkhead.Error](err)
 		isOutdated := ok && (apiErr.Code == bulkhead.CodeStaleEpoch || apiErr.Code == bulkhead.CodeReceiptsInvalid)
@@ -217,7 +217,7 @@ func (m *monthEndSimulation) reportedTotals() totalsByKey {
 // This test interleaves new usage, repeated batches of usage records, restarts, failovers and month-end archiving
 // at random. The report must equal the sum of the receipts in every column throughout, and so must the final
 // statements.
-func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
+func TestUsageReportsAndMonthlyBillsEqualSumOfPerRequestUsage(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(4)
 	if testing.Short() {
@@ -281,7 +281,7 @@ func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
 
 // A compromised worker must not be able to fill the leader's memory with statement lines by inventing model
 // names. Above the limit, the models are merged into one line that still has their full cost.
-func TestStatementMergesModelsAboveLineLimit(t *testing.T) {
+func TestMonthlyBillWithTooManyLinesMergesModelsIntoOneLine(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
 	const batches, each = 11, 1000

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 )
 
-func TestStatementListsApplicableMarkups(t *testing.T) {
+func TestMonthlyBillListsOnlySurchargesThatApplyToTheTenant(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "")
 	const unit = bulkhead.Money(1_000_000_000_000)
@@ -48,7 +48,7 @@ func TestStatementListsApplicableMarkups(t *testing.T) {
 
 // The tenants' shares of the platform's costs must add up exactly, although their months end at different
 // hours, and late usage and price changes arrive in between.
-func TestSharedCostsAddUpAcrossStatements(t *testing.T) {
+func TestTenantSharesOfPlatformCostsAddUpToTheWholeCost(t *testing.T) {
 	t.Parallel()
 	f, key := newFixture(t, "Pacific/Apia")
 	const unit = bulkhead.Money(1_000_000_000_000)

@@ -112,8 +112,8 @@ var focusRules = []struct {
 	}},
 }
 
-// violatedRules returns the IDs of the FOCUS rules that a row violates.
-func violatedRules(row map[string]string) (ids []string) {
+// violatedFOCUSRules returns the IDs of the FOCUS rules that a row violates.
+func violatedFOCUSRules(row map[string]string) (ids []string) {
 	for _, rule := range focusRules {
 		if slices.ContainsFunc(rule.columns, func(c string) bool { _, ok := row[c]; return !ok || !rule.holds(row, c) }) {
 			ids = append(ids, rule.id)
@@ -122,7 +122,7 @@ func violatedRules(row map[string]string) (ids []string) {
 	return ids
 }
 
-func TestFOCUSExportSatisfiesMandatoryRules(t *testing.T) {
+func TestBillExportSatisfiesMandatoryRulesOfFinOpsFOCUSFormat(t *testing.T) {
 	t.Parallel()
 	s := novemberStatement(t)
 	columns, rows, err := s.FOCUS()
@@ -135,7 +135,7 @@ func TestFOCUSExportSatisfiesMandatoryRules(t *testing.T) {
 		for i, c := range columns {
 			row[c] = cells[i]
 		}
-		if ids := violatedRules(row); ids != nil {
+		if ids := violatedFOCUSRules(row); ids != nil {
 			t.Errorf("row %d violates %v: %v", i+1, ids, row)
 		}
 		cost, err := bulkhead.ParseTotal(row["BilledCost"])
@@ -155,7 +155,7 @@ func TestFOCUSExportSatisfiesMandatoryRules(t *testing.T) {
 		} {
 			good := row[column]
 			row[column] = bad
-			if len(violatedRules(row)) == 0 && row["BilledCost"] != "0.00" {
+			if len(violatedFOCUSRules(row)) == 0 && row["BilledCost"] != "0.00" {
 				t.Errorf("%s = %q violates nothing", column, bad)
 			}
 			row[column] = good

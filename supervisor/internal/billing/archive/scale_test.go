@@ -37,11 +37,11 @@ const (
 
 // fakeWorker simulates one tenant's worker by signing batches of usage records (receipts).
 type fakeWorker struct {
-	id    bulkhead.TenantID
-	key   ed25519.PrivateKey
-	epoch bulkhead.Epoch
-	seq   uint64
-	tree  receipt.Frontier
+	id                bulkhead.TenantID
+	key               ed25519.PrivateKey
+	epoch             bulkhead.Epoch
+	lastReceiptSeq    uint64
+	receiptMerkleTree receipt.Frontier
 }
 
 func newFakeWorker(t *testing.T, c ledger.Cluster, id bulkhead.TenantID) *fakeWorker {
@@ -78,12 +78,12 @@ func newFakeWorker(t *testing.T, c ledger.Cluster, id bulkhead.TenantID) *fakeWo
 
 // commitReceipts commits n random receipts that started at the given time.
 func (p *fakeWorker) commitReceipts(t *testing.T, c ledger.Cluster, at time.Time, n int) {
-	b := &receipt.Batch{Tenant: p.id, Epoch: p.epoch, From: p.seq + 1}
+	b := &receipt.Batch{Tenant: p.id, Epoch: p.epoch, From: p.lastReceiptSeq + 1}
 	for range n {
-		p.seq++
+		p.lastReceiptSeq++
 		model := fmt.Sprintf("gpt-5-%d", rand.IntN(4))
 		r := receipt.Receipt{
-			Tenant: p.id, Seq: p.seq, Epoch: p.epoch, Request: "req_0123456789abcdef0123456789abcdef",
+			Tenant: p.id, Seq: p.lastReceiptSeq, Epoch: p.epoch, Request: "req_0123456789abcdef0123456789abcdef",
 			Day: at.Format(time.DateOnly), StartedAt: at.UnixMilli(), SettledAt: at.UnixMilli(),
 			Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
 			Model: model, UpstreamModel: model, Provider: "openai",
@@ -93,12 +93,12 @@ func (p *fakeWorker) commitReceipts(t *testing.T, c ledger.Cluster, at time.Time
 			Cost:  bulkhead.Money(rand.Int64N(1e10)), Currency: "USD", Salt: "0123456789abcdef0123456789abcdef",
 		}
 		line := r.AppendJSON(nil)
-		p.tree.Append(receipt.LeafHash(line))
+		p.receiptMerkleTree.Append(receipt.LeafHash(line))
 		b.Leaves = append(b.Leaves, line)
 	}
-	b.To = p.seq
-	b.TreeSize = p.tree.Size()
-	b.Root = p.tree.Root()
+	b.To = p.lastReceiptSeq
+	b.TreeSize = p.receiptMerkleTree.Size()
+	b.Root = p.receiptMerkleTree.Root()
 	raw, err := receipt.SignBatch(b, p.key)
 	if err == nil {
 		_, err = c.Propose(t.Context(), &command.CommitReceipts{Tenant: p.id, Batch: raw})
@@ -132,7 +132,7 @@ func cpuTime() time.Duration {
 // This measurement (make ledger) commits $RECEIPTS receipts over a month, archives them, and logs the CPU
 // time of reports next to that of DuckDB and SQLite. The ledger sums all numeric columns, whereas the databases
 // sum only four.
-func TestReportPerformanceAtScale(t *testing.T) {
+func TestUsageReportPerformanceOnLargeDataSet(t *testing.T) {
 	receipts, _ := strconv.Atoi(os.Getenv("RECEIPTS"))
 	if receipts == 0 {
 		t.Skip("a measurement: make ledger")

@@ -117,28 +117,28 @@ func (c Counts) plus(d Counts, sign int64) Counts {
 // comparison holds the invoice and ledger totals of one model, either for one day or for all days
 // that have the same verdict.
 type comparison struct {
-	days             []string // the days that were merged into this comparison
-	isNonModelCharge bool     // the charge is for something other than model usage, such as a tax
-	hasTokens        bool     // the invoice has token counts
-	invoice, ledger  tokenAndCostTotals
-	duplicates       tokenAndCostTotals // the invoice lines that are duplicates
-	serviceTiers     []string
-	maxRoundingError *big.Rat // the largest total error that rounding in the invoice can cause
-	invoiceFileHash  string   // SHA-256 of the invoice file that has the cost
+	days                []string // the days that were merged into this comparison
+	isNonModelCharge    bool     // the charge is for something other than model usage, such as a tax
+	hasTokens           bool     // the invoice has token counts
+	invoice, ledger     tokenAndCostTotals
+	duplicateLineTotals tokenAndCostTotals // the invoice lines that are duplicates
+	serviceTiers        []string
+	maxRoundingError    *big.Rat // the largest total error that rounding in the invoice can cause
+	invoiceFileHash     string   // SHA-256 of the invoice file that has the cost
 	// Sums of the ledger's values besides tokens and cost, such as the number of unpriced requests.
 	ledgerCounters    LedgerRow
 	unknownChargeRows []*LedgerRow // the ledger rows with provider calls that may or may not have been charged
 	verdict           Verdict
 }
 
-func (c *comparison) addLine(l *Line) {
+func (c *comparison) addInvoiceLine(l *Line) {
 	s := tokenAndCostTotals{Counts: l.Counts, lineCount: 1}
 	if l.Cost != nil {
 		s.costsByCurrency = map[string]*big.Rat{l.Currency: l.Cost}
 	}
 	c.invoice.add(s)
 	if l.IsDuplicate {
-		c.duplicates.add(s)
+		c.duplicateLineTotals.add(s)
 	}
 	c.isNonModelCharge = l.Model == ""
 	c.hasTokens = c.hasTokens || l.HasTokens
@@ -154,20 +154,20 @@ func (c *comparison) addTier(tiers ...string) {
 	}
 }
 
-func (c *comparison) addRow(r *LedgerRow) {
+func (c *comparison) addLedgerRow(r *LedgerRow) {
 	write := r.CacheWrite + r.CacheWriteHour
 	c.ledger.add(tokenAndCostTotals{
 		Counts:          Counts{r.Input - r.CacheRead - write, r.CacheRead, write, r.Output},
 		costsByCurrency: map[string]*big.Rat{r.Currency: toRat(r.Cost.Plus(r.Corrections))},
 		lineCount:       1,
 	})
-	c.addCounters(r)
+	c.addLedgerCounters(r)
 	if r.Unknown > 0 {
 		c.unknownChargeRows = append(c.unknownChargeRows, r)
 	}
 }
 
-func (c *comparison) addCounters(r *LedgerRow) {
+func (c *comparison) addLedgerCounters(r *LedgerRow) {
 	s := &c.ledgerCounters
 	s.Unpriced += r.Unpriced
 	s.Unknown += r.Unknown
@@ -183,9 +183,9 @@ func (c *comparison) merge(d *comparison, day string) {
 	c.hasTokens = c.hasTokens || d.hasTokens
 	c.invoice.add(d.invoice)
 	c.ledger.add(d.ledger)
-	c.duplicates.add(d.duplicates)
+	c.duplicateLineTotals.add(d.duplicateLineTotals)
 	c.addTier(d.serviceTiers...)
-	c.addCounters(&d.ledgerCounters)
+	c.addLedgerCounters(&d.ledgerCounters)
 }
 
 // toRat converts a ledger amount to a rational number of currency units.
@@ -221,8 +221,8 @@ func (c *comparison) classify() Verdict {
 	sameCost := hasCost && distance(worst).Cmp(big.NewRat(c.invoice.lineCount, 1_000_000)) < 0 // within a millionth per line
 
 	otherCurrencies := hasCost && len(all) > 1 && !slices.Equal(currencies(c.invoice), currencies(c.ledger))
-	onlyDuplicates := c.duplicates.lineCount > 0 && tokenDiff == c.duplicates.Counts &&
-		(!hasCost || costDiff.Cmp(c.duplicates.amount(worst)) == 0)
+	onlyDuplicates := c.duplicateLineTotals.lineCount > 0 && tokenDiff == c.duplicateLineTotals.Counts &&
+		(!hasCost || costDiff.Cmp(c.duplicateLineTotals.amount(worst)) == 0)
 	switch {
 	case c.isNonModelCharge:
 		return OnlyInCost
@@ -290,7 +290,7 @@ func (c *comparison) explainVerdict(v Verdict, currency string) string {
 		"{invoice}", strings.Join(currencies(c.invoice), " and "),
 		"{ledger}", strings.Join(currencies(c.ledger), " and "),
 		"{cached}", itoa(tokenDiff[CacheRead]),
-		"{duplicates}", itoa(c.duplicates.lineCount),
+		"{duplicates}", itoa(c.duplicateLineTotals.lineCount),
 		"{unpriced}", itoa(c.ledgerCounters.Unpriced),
 		"{unknown}", itoa(c.ledgerCounters.Unknown),
 		"{suspect}", itoa(c.ledgerCounters.Suspect),

@@ -168,7 +168,7 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDailyCompari
 	}
 	for i := range rows {
 		if r := &rows[i]; r.Input+r.Output > 0 || !r.Cost.IsZero() || !r.UnknownCost.IsZero() {
-			comparisonFor(r.Model, "", r.Day).addRow(r)
+			comparisonFor(r.Model, "", r.Day).addLedgerRow(r)
 		}
 	}
 	hasUsageExport := slices.ContainsFunc(files, func(f *File) bool { return len(f.Lines) > 0 && f.Lines[0].Cost == nil })
@@ -178,7 +178,7 @@ func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDailyCompari
 				l.Counts, l.HasTokens = Counts{}, false
 			}
 			c := comparisonFor(l.Model, l.Item, l.Day)
-			c.addLine(&l)
+			c.addInvoiceLine(&l)
 			if l.Cost != nil {
 				c.invoiceFileHash = f.SHA256
 			}

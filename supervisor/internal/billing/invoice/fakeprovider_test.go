@@ -107,7 +107,7 @@ func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invo
 
 // The fake provider's invoice matches the ledger. A difference of each class, injected into one request
 // or line, yields exactly one finding with the right verdict, model and day.
-func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
+func TestEachDifferenceBetweenProviderInvoiceAndLedgerGetsItsCause(t *testing.T) {
 	t.Parallel()
 	months := []*simulatedMonth{simulateMonth(0)}
 	if !testing.Short() {

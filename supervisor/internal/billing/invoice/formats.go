@@ -19,11 +19,11 @@ const (
 	CacheRead               // input tokens read from a cache
 	CacheWrite              // input tokens written to a cache
 	Output                  // generated tokens, including reasoning tokens
-	numMeters
+	numTokenCategories
 )
 
 // Counts holds the number of tokens in each category, indexed by Meter.
-type Counts [numMeters]int64
+type Counts [numTokenCategories]int64
 
 // Line is a line item of a usage or cost file that an AI provider has exported.
 type Line struct {
@@ -64,19 +64,19 @@ var fileFormats = [...]fileFormat{
 	{"Anthropic's cost report", []string{"starting_at", "amount", "cost_type"}, 2, parseAnthropicCostReport},
 	{"FOCUS of Azure, AWS and Google", []string{"ChargePeriodStart", "BilledCost", "ConsumedQuantity"}, 2, cloudBillingColumns{
 		day: "ChargePeriodStart", cost: "BilledCost", currency: "BillingCurrency", category: "ChargeCategory", region: "RegionId",
-		services: []string{"ServiceName", "ServiceCategory"},
-		meters:   []string{"x_SkuMeterName", "x_UsageType", "SkuMeter", "ChargeDescription"},
-		quantity: "ConsumedQuantity", units: []string{"ConsumedUnit", "PricingUnit"},
+		services:           []string{"ServiceName", "ServiceCategory"},
+		chargeDescriptions: []string{"x_SkuMeterName", "x_UsageType", "SkuMeter", "ChargeDescription"},
+		quantity:           "ConsumedQuantity", units: []string{"ConsumedUnit", "PricingUnit"},
 	}.parse},
 	{"AWS's cost and usage report", awsRequiredColumns, 2, cloudBillingColumns{
 		day: "line_item_usage_start_date", cost: "line_item_unblended_cost", currency: "line_item_currency_code",
 		category: "line_item_line_item_type", region: "product_region_code",
-		services: []string{"line_item_product_code", "product_product_name"}, meters: []string{"line_item_usage_type"},
+		services: []string{"line_item_product_code", "product_product_name"}, chargeDescriptions: []string{"line_item_usage_type"},
 		quantity: "line_item_usage_amount", units: []string{"pricing_unit"},
 	}.parse},
 	{"Google's billing export", []string{"usage_start_time", "sku.description", "usage.amount", "cost"}, 5, cloudBillingColumns{
 		day: "usage_start_time", cost: "cost", currency: "currency", category: "cost_type", region: "location.region",
-		services: []string{"service.description"}, meters: []string{"sku.description"},
+		services: []string{"service.description"}, chargeDescriptions: []string{"sku.description"},
 		quantity: "usage.amount", units: []string{"usage.unit"},
 	}.parse},
 }
@@ -113,7 +113,7 @@ func parseOpenAICosts(r *row) (l Line, err error) {
 	if i := strings.LastIndex(l.Item, ", "); i > 0 {
 		l.Model = l.Item[:i]
 		// A quantity that names no token category counts searches, seconds or other units.
-		if m, ok := parseMeter(l.Item[i:]); ok && r.text("quantity") != "" {
+		if m, ok := parseTokenCategory(l.Item[i:]); ok && r.text("quantity") != "" {
 			l.HasTokens, l.Counts[m] = true, r.tokenCount("quantity")
 		}
 	}
@@ -158,14 +158,14 @@ func parseAnthropicCostReport(r *row) (l Line, err error) {
 	return l, nil
 }
 
-// defaultTiers lists the values with which providers denote the standard service tier or region.
-var defaultTiers = []string{"", "standard", "default", "auto", "global", "not_available", "0-200k"}
+// defaultServiceTiers lists the values with which providers denote the standard service tier or region.
+var defaultServiceTiers = []string{"", "standard", "default", "auto", "global", "not_available", "0-200k"}
 
-// serviceTier joins the values of the columns, omitting defaultTiers.
+// serviceTier joins the values of the columns, omitting defaultServiceTiers.
 func (r *row) serviceTier(columns ...string) string {
 	var parts []string
 	for _, c := range columns {
-		if s := strings.ToLower(r.text(c)); !slices.Contains(defaultTiers, s) {
+		if s := strings.ToLower(r.text(c)); !slices.Contains(defaultServiceTiers, s) {
 			parts = append(parts, s)
 		}
 	}
@@ -177,15 +177,15 @@ func (r *row) serviceTier(columns ...string) string {
 // "Gemini 2.5 Flash GA Text Input - Predictions".
 type cloudBillingColumns struct {
 	day, cost, currency, category, region string
-	services, meters                      []string
+	services, chargeDescriptions          []string
 	quantity                              string
 	units                                 []string // the unit of the quantity, such as "1K tokens"
 }
 
 var (
-	modelServicePattern = regexp.MustCompile(
+	aiServiceNamePattern = regexp.MustCompile(
 		`(?i)bedrock|openai|foundry|vertex|gemini|claude|anthropic|generative|agent platform|ai and machine learning`)
-	tierPattern = regexp.MustCompile(
+	serviceTierPattern = regexp.MustCompile(
 		`(?i)\b(batch|flex|priority|provisioned|long|regional|regnl|data zone|dzone|latency.optimized)\b`)
 )
 
@@ -203,20 +203,20 @@ func (c cloudBillingColumns) parse(r *row) (l Line, err error) {
 	}
 
 	category := r.text(c.category)
-	meter := r.text(c.meters...)
+	meter := r.text(c.chargeDescriptions...)
 	unit := r.text(c.units...)
 	description := strings.ToLower(meter + " " + unit)
-	m, hasMeter := parseMeter(meter)
+	m, hasMeter := parseTokenCategory(meter)
 	isUsage := slices.Contains([]string{"", "usage", "regular"}, strings.ToLower(category))
 	countsTokens := strings.Contains(description, "token") || strings.Contains(description, "predictions count")
 	if !hasMeter || !isUsage || !countsTokens {
-		isModelService := func(column string) bool { return modelServicePattern.MatchString(r.text(column)) }
+		isModelService := func(column string) bool { return aiServiceNamePattern.MatchString(r.text(column)) }
 		l.Item = strings.TrimSpace(category + " " + meter)
-		l.isNonAIService = !modelServicePattern.MatchString(meter) && !slices.ContainsFunc(c.services, isModelService)
+		l.isNonAIService = !aiServiceNamePattern.MatchString(meter) && !slices.ContainsFunc(c.services, isModelService)
 		return l, nil
 	}
 	l.Model, l.HasTokens = meter, true
-	l.Tier = strings.ToLower(strings.TrimSpace(strings.Join(tierPattern.FindAllString(meter, -1), " ") + " " + r.serviceTier(c.region)))
+	l.Tier = strings.ToLower(strings.TrimSpace(strings.Join(serviceTierPattern.FindAllString(meter, -1), " ") + " " + r.serviceTier(c.region)))
 	n, _ := r.number(c.quantity)
 	if n == nil {
 		return l, errors.New(c.quantity + " is empty")
@@ -226,11 +226,11 @@ func (c cloudBillingColumns) parse(r *row) (l Line, err error) {
 	return l, nil
 }
 
-var unitPattern = regexp.MustCompile(`(?i)^([0-9]{1,9})? ?(k|m|thousand|million)?\b`)
+var tokenUnitPattern = regexp.MustCompile(`(?i)^([0-9]{1,9})? ?(k|m|thousand|million)?\b`)
 
 // tokensPerUnit returns the number of tokens in a unit such as "1K tokens" or "1000000".
 func tokensPerUnit(unit string) *big.Rat {
-	part := unitPattern.FindStringSubmatch(strings.TrimSpace(unit))
+	part := tokenUnitPattern.FindStringSubmatch(strings.TrimSpace(unit))
 	n := big.NewRat(1, 1)
 	if part == nil {
 		return n
@@ -247,9 +247,9 @@ func tokensPerUnit(unit string) *big.Rat {
 	return n
 }
 
-// parseMeter returns the token category, such as cache reads, that text describes. It recognizes the
+// parseTokenCategory returns the token category, such as cache reads, that text describes. It recognizes the
 // providers' terms and abbreviations.
-func parseMeter(text string) (m Meter, ok bool) {
+func parseTokenCategory(text string) (m Meter, ok bool) {
 	text = strings.ToLower(text)
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })

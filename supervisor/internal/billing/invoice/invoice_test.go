@@ -69,8 +69,8 @@ func unixSeconds(day string) int64 {
 // cloudModelNames maps each model to its name in the charge descriptions on cloud vendors' invoices.
 var cloudModelNames = map[string]string{"claude-sonnet-4-5-20250929": "Claude4.5Sonnet", "gpt-4o-2024-08-06": "gpt-4o"}
 
-// exporters render charges in each provider's file format.
-var exporters = map[string]func([]dailyCharge) string{
+// invoiceRenderersByFormat render charges in each provider's file format.
+var invoiceRenderersByFormat = map[string]func([]dailyCharge) string{
 	"OpenAI's activity": func(all []dailyCharge) string {
 		s := "start_time,start_time_iso,num_model_requests,model,input_tokens,output_tokens,input_cached_tokens,input_cache_write_tokens\n1,2026-11-30T00:00:00,,,,,,\n"
 		for _, c := range all {
@@ -202,18 +202,18 @@ func compare(t *testing.T, rows []LedgerRow, files ...string) []Finding {
 }
 
 const (
-	withTokens = 1 << iota // the file has tokens
-	withCosts              // the file has costs
-	withTiers              // the file has service tiers
+	formatHasTokens       = 1 << iota // the file has tokens
+	formatHasCosts                    // the file has costs
+	formatHasServiceTiers             // the file has service tiers
 )
 
 // capabilitiesByFormat lists the data that each file format contains.
 var capabilitiesByFormat = map[string]int{
-	"OpenAI's activity": withTokens, "OpenAI's costs": withTokens | withCosts, "Anthropic's usage": withTokens,
-	"Anthropic's costs": withCosts, "FOCUS": withTokens | withCosts,
-	"OpenAI's usage API": withTokens, "OpenAI's costs API": withCosts,
-	"Anthropic's usage API": withTokens, "Anthropic's costs API": withCosts,
-	"AWS's CUR": withTokens | withCosts | withTiers, "Google's export": withTokens | withCosts,
+	"OpenAI's activity": formatHasTokens, "OpenAI's costs": formatHasTokens | formatHasCosts, "Anthropic's usage": formatHasTokens,
+	"Anthropic's costs": formatHasCosts, "FOCUS": formatHasTokens | formatHasCosts,
+	"OpenAI's usage API": formatHasTokens, "OpenAI's costs API": formatHasCosts,
+	"Anthropic's usage API": formatHasTokens, "Anthropic's costs API": formatHasCosts,
+	"AWS's CUR": formatHasTokens | formatHasCosts | formatHasServiceTiers, "Google's export": formatHasTokens | formatHasCosts,
 }
 
 // In every format that has the necessary data, a difference on one day of one model yields a finding
@@ -230,30 +230,30 @@ func TestInvoiceMismatchesAreClassifiedInEveryProviderFileFormat(t *testing.T) {
 		needs  int
 	}{
 		{Matched, func(*dailyCharge, *LedgerRow) {}, 0},
-		{Price, func(c *dailyCharge, _ *LedgerRow) { c.price[Output]++ }, withTokens | withCosts},
-		{Tier, func(c *dailyCharge, _ *LedgerRow) { c.price[Output] *= 2; c.tier = "-priority" }, withTokens | withCosts | withTiers},
-		{MissingOurs, more(700), withTokens},
-		{MissingTheirs, more(-700), withTokens},
-		{CachedSplit, func(c *dailyCharge, _ *LedgerRow) { c.counts[CacheRead] -= 5; c.counts[Prompt] += 5 }, withTokens},
+		{Price, func(c *dailyCharge, _ *LedgerRow) { c.price[Output]++ }, formatHasTokens | formatHasCosts},
+		{Tier, func(c *dailyCharge, _ *LedgerRow) { c.price[Output] *= 2; c.tier = "-priority" }, formatHasTokens | formatHasCosts | formatHasServiceTiers},
+		{MissingOurs, more(700), formatHasTokens},
+		{MissingTheirs, more(-700), formatHasTokens},
+		{CachedSplit, func(c *dailyCharge, _ *LedgerRow) { c.counts[CacheRead] -= 5; c.counts[Prompt] += 5 }, formatHasTokens},
 		{Unknown, func(c *dailyCharge, r *LedgerRow) {
 			c.counts[Output] += 16
 			r.Unknown, r.UnknownCost = 14, bulkhead.TotalOf(200_000_000)
-		}, withTokens | withCosts},
+		}, formatHasTokens | formatHasCosts},
 		{MissingOurs, func(c *dailyCharge, r *LedgerRow) { // The difference exceeds the maximum cost of the interrupted attempts.
 			c.counts[Output] += 700
 			r.Unknown, r.UnknownCost = 14, bulkhead.TotalOf(200_000_000)
-		}, withTokens | withCosts},
-		{Bounded, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] += 9_000_000; r.Suspect = 1 }, withTokens},
-		{Estimated, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] -= 30; r.Estimated = 100 }, withTokens},
-		{MissingTheirs, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] -= 700; r.Estimated = 100 }, withTokens},
+		}, formatHasTokens | formatHasCosts},
+		{Bounded, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] += 9_000_000; r.Suspect = 1 }, formatHasTokens},
+		{Estimated, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] -= 30; r.Estimated = 100 }, formatHasTokens},
+		{MissingTheirs, func(c *dailyCharge, r *LedgerRow) { c.counts[Output] -= 700; r.Estimated = 100 }, formatHasTokens},
 		{Unpriced, func(_ *dailyCharge, r *LedgerRow) {
 			r.Unpriced = 1
 			r.Cost = bulkhead.Total{}
 			r.Currency = ""
-		}, withTokens | withCosts},
-		{Currency, func(_ *dailyCharge, r *LedgerRow) { r.Currency = "EUR" }, withTokens | withCosts},
+		}, formatHasTokens | formatHasCosts},
+		{Currency, func(_ *dailyCharge, r *LedgerRow) { r.Currency = "EUR" }, formatHasTokens | formatHasCosts},
 	} {
-		for name, export := range exporters {
+		for name, export := range invoiceRenderersByFormat {
 			if capabilitiesByFormat[name]&tt.needs != tt.needs {
 				continue
 			}
@@ -324,24 +324,24 @@ func TestInvoiceMismatchesSpanningDaysOrFilesAreClassified(t *testing.T) {
 	rows := ledgerRowsOf(bills)
 	bills[10].counts[Output] -= 40 // the same model a day later
 	bills[12].counts[Output] += 40
-	expect("moved", compare(t, rows, exporters["OpenAI's activity"](bills)), "gpt-4o-2024-08-06 clock 2026-11-06 2")
+	expect("moved", compare(t, rows, invoiceRenderersByFormat["OpenAI's activity"](bills)), "gpt-4o-2024-08-06 clock 2026-11-06 2")
 
 	bills = novemberCharges()
-	file := exporters["OpenAI's activity"](bills)
+	file := invoiceRenderersByFormat["OpenAI's activity"](bills)
 	lines := strings.SplitAfter(file, "\n")
 	expect("twice", compare(t, rows, file+lines[4]), "gpt-4o-2024-08-06 duplicate 2026-11-02 1 the file has 1 duplicate rows")
 
 	expect("tokens and costs in separate files",
-		compare(t, rows, exporters["Anthropic's usage API"](bills), exporters["Anthropic's costs API"](bills)))
+		compare(t, rows, invoiceRenderersByFormat["Anthropic's usage API"](bills), invoiceRenderersByFormat["Anthropic's costs API"](bills)))
 	costlier := novemberCharges()
 	for i := range costlier {
 		costlier[i].price[Output] += int64(i%2) * 3
 	}
 	expect("the price of one model",
-		compare(t, rows, exporters["Anthropic's usage API"](bills), exporters["Anthropic's costs API"](costlier)),
+		compare(t, rows, invoiceRenderersByFormat["Anthropic's usage API"](bills), invoiceRenderersByFormat["Anthropic's costs API"](costlier)),
 		"claude-sonnet-4-5-20250929 price 2026-11-01 30 the same tokens cost 1.111 times the amount in the price book")
 
-	file = exporters["OpenAI's costs"](bills) +
+	file = invoiceRenderersByFormat["OpenAI's costs"](bills) +
 		"2026-11-01,0.25,usd,1,calls,file search tool calls\n2026-11-01,0E-6176,usd,0,tokens,\"o9, input\"\n"
 	expect("a tool, and a model of the ledger", compare(t, append(rows, LedgerRow{Day: "2026-11-01", Model: "gpt-5", Input: 1}), file),
 		"file search tool calls only in cost 2026-11-01 1 a charge that is not for a model", "gpt-5 missing theirs")
@@ -349,9 +349,9 @@ func TestInvoiceMismatchesSpanningDaysOrFilesAreClassified(t *testing.T) {
 	searches := ledgerRowsOf(bills)
 	searches[0].Cost = searches[0].Cost.Plus(bulkhead.TotalOf(30_000_000_000))
 	expect("searches for a model",
-		compare(t, searches, exporters["OpenAI's costs"](bills)+"2026-11-01,0.03,usd,3,calls,\"gpt-4o-2024-08-06, web search\"\n"))
+		compare(t, searches, invoiceRenderersByFormat["OpenAI's costs"](bills)+"2026-11-01,0.03,usd,3,calls,\"gpt-4o-2024-08-06, web search\"\n"))
 
-	f, err := Read(strings.NewReader(exporters["OpenAI's activity"](bills[:20])))
+	f, err := Read(strings.NewReader(invoiceRenderersByFormat["OpenAI's activity"](bills[:20])))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -360,11 +360,11 @@ func TestInvoiceMismatchesSpanningDaysOrFilesAreClassified(t *testing.T) {
 }
 
 // Invoice lines of cloud services unrelated to AI models are left out of the comparison, but counted.
-func TestCreditsAndTaxesBecomeSeparateItems(t *testing.T) {
+func TestInvoiceCreditsAndTaxesAreListedSeparatelyFromModelUsage(t *testing.T) {
 	t.Parallel()
 	google := `{"service":{"description":"Vertex AI"},"sku":{"description":"Gemini 2.5 Pro Text Output - Predictions"},"usage_start_time":"2026-11-01 08:00:00 UTC","cost":2.5,"currency":"USD","usage":{"amount":100,"unit":"count"},` +
 		`"credits":[{"name":"trial","amount":-0.5},{"name":"more","amount":-0.25}],"cost_type":"regular"}`
-	aws := strings.SplitAfterN(exporters["AWS's CUR"](nil), "\n", 2)[0] +
+	aws := strings.SplitAfterN(invoiceRenderersByFormat["AWS's CUR"](nil), "\n", 2)[0] +
 		"Tax,AmazonBedrock,2026-11-01T00:00:00.000Z,USE1-Claude4.5Sonnet-input-tokens,1,,0.19,USD,us-east-1\n"
 	for file, want := range map[string]string{google: "credits -0.75, Gemini 2.5 Pro Text Output - Predictions 2.50",
 		aws: "Tax USE1-Claude4.5Sonnet-input-tokens 0.19"} {
@@ -380,7 +380,7 @@ func TestCreditsAndTaxesBecomeSeparateItems(t *testing.T) {
 			t.Errorf("got %q, want %q", s, want)
 		}
 	}
-	f, err := Read(strings.NewReader(exporters["Google's export"](novemberCharges())))
+	f, err := Read(strings.NewReader(invoiceRenderersByFormat["Google's export"](novemberCharges())))
 	if err != nil || f.Skipped != 1 || f.SkippedCost["USD"].String() != "100.00" {
 		t.Errorf("%+v, %v", f, err)
 	}
@@ -398,7 +398,7 @@ func TestRoundingIsDistinguishedFromPriceDifference(t *testing.T) {
 	}
 }
 
-func TestCurrenciesAreNeverMixed(t *testing.T) {
+func TestInvoiceCostsAreComparedSeparatelyPerCurrency(t *testing.T) {
 	t.Parallel()
 	const dollars, euros = "2026-11-01,3,usd,10,\"gpt-5, input\"\n", "2026-11-01,2,eur,5,\"gpt-5, input\"\n"
 	row := func(currency string, tokens int64, cost bulkhead.Money) LedgerRow {
@@ -453,7 +453,7 @@ func TestSpellingsOfOneModelNormalizeToTheSameName(t *testing.T) {
 	}
 }
 
-func TestTokensPerUnitParsesMultipliers(t *testing.T) {
+func TestInvoiceUnitsSuchAs1KTokensAreParsedAsTokenCounts(t *testing.T) {
 	t.Parallel()
 	for unit, want := range map[string]int64{"": 1, "Tokens": 1, "1K tokens": 1_000,
 		"1M": 1_000_000, "10 Million": 10_000_000, "100 Thousand": 100_000} {
@@ -463,7 +463,7 @@ func TestTokensPerUnitParsesMultipliers(t *testing.T) {
 	}
 }
 
-func TestReadErrorsNameLineAndColumn(t *testing.T) {
+func TestInvoiceParseErrorsNameLineAndColumn(t *testing.T) {
 	t.Parallel()
 	for file, want := range map[string]string{
 		`{"object":"page","data":[],"has_more":true}`: "object 2: a page is missing",

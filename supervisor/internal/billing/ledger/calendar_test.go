@@ -12,7 +12,7 @@ import (
 )
 
 // The test records usage that costs one currency unit per day, so the expected cost of a period is its number of days.
-func TestPeriodsAreResolvedInTenantTimeZone(t *testing.T) {
+func TestReportDateRangesUseTenantTimeZone(t *testing.T) {
 	c := newCluster(t, "east", "west")
 	c.now = time.Date(2027, 2, 1, 0, 0, 0, 0, time.UTC)
 	l := NewLedger(c)

@@ -21,17 +21,17 @@ type CostDriver struct {
 	Currency string         `json:"currency"`
 }
 
-// Indexes into causeLabels. The causes between causeModels and causePrices need no name, because
+// Indexes into costCauseLabels. The causes between costCauseModelChoice and costCausePrices need no name, because
 // they follow the order of Row.costsAfterEachFactorChange.
 const (
-	causeRequests = 0
-	causeModels   = 1
-	causePrices   = 6
-	causeUnpriced = 7 // the number of requests without a price changed; reported instead of causePrices
+	costCauseRequestCount     = 0
+	costCauseModelChoice      = 1
+	costCausePrices           = 6
+	costCauseUnpricedRequests = 7 // the number of requests without a price changed; reported instead of costCausePrices
 )
 
-// causeLabels describes each cause twice: when it increases the cost and when it decreases it.
-var causeLabels = [...][2]string{
+// costCauseLabels describes each cause twice: when it increases the cost and when it decreases it.
+var costCauseLabels = [...][2]string{
 	{"more requests", "fewer requests"},
 	{"more expensive models", "cheaper models"},
 	{"longer prompts", "shorter prompts"},
@@ -45,7 +45,7 @@ var causeLabels = [...][2]string{
 // Explain breaks down the cost difference between the period of q and the previous period. It
 // returns the largest drivers first, ignores q.By, q.Sort and q.Compare, and fails like Report.
 //
-// The method is price-volume-mix analysis by successive substitution. In the order of causeLabels,
+// The method is price-volume-mix analysis by successive substitution. In the order of costCauseLabels,
 // each factor takes its current value while the later factors keep their previous values. A driver
 // is the difference between two consecutive sums, so the drivers add up exactly, although another
 // order would give them other sizes (Dietzenbacher and Los, Structural Decomposition Techniques:
@@ -118,13 +118,13 @@ func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 		}
 		countEffect := steps[0].Minus(r.Previous.Cost)
 		modelEffect := countEffect.MulRat(big.NewRat(min(shift.requestsGained, shift.requestsLost), changedRequests))
-		add(driverKey{project, shift.topGainingModel, causeModels}, modelEffect)
-		add(driverKey{project, model, causeRequests}, countEffect.Minus(modelEffect))
+		add(driverKey{project, shift.topGainingModel, costCauseModelChoice}, modelEffect)
+		add(driverKey{project, model, costCauseRequestCount}, countEffect.Minus(modelEffect))
 
 		for i, next := range steps[1:] {
-			cause := causeModels + 1 + i
-			if cause == causePrices && r.Unpriced+r.Previous.Unpriced > 0 {
-				cause = causeUnpriced
+			cause := costCauseModelChoice + 1 + i
+			if cause == costCausePrices && r.Unpriced+r.Previous.Unpriced > 0 {
+				cause = costCauseUnpricedRequests
 			}
 			add(driverKey{project, model, cause}, next.Minus(steps[i]))
 		}
@@ -136,9 +136,9 @@ func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 		if sign == 0 {
 			continue
 		}
-		label := causeLabels[key.cause][0]
+		label := costCauseLabels[key.cause][0]
 		if sign < 0 {
-			label = causeLabels[key.cause][1]
+			label = costCauseLabels[key.cause][1]
 		}
 		drivers = append(drivers, CostDriver{label, key.tenant, key.project, key.model, change, key.currency})
 	}
@@ -161,8 +161,8 @@ func (r *Row) costsAfterEachFactorChange(rates *bulkhead.Rates) (costs [6]bulkhe
 	}
 
 	// mixed starts as the previous usage, scaled to the current number of requests.
-	mixed := costByKind(&previous.Usage, rates)
-	current := costByKind(&r.Usage, rates)
+	mixed := costByUsageKind(&previous.Usage, rates)
+	current := costByUsageKind(&r.Usage, rates)
 	previousTotal := new(big.Rat)
 	growth := big.NewRat(r.Served, previous.Served)
 	for kind, cost := range mixed {
@@ -199,9 +199,9 @@ func (r *Row) costsAfterEachFactorChange(rates *bulkhead.Rates) (costs [6]bulkhe
 	return costs
 }
 
-// costByKind returns the cost of u at the given rates, split into prompt tokens, response tokens and non-token
+// costByUsageKind returns the cost of u at the given rates, split into prompt tokens, response tokens and non-token
 // units, and indexed by bulkhead.ClassKind.
-func costByKind(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat) {
+func costByUsageKind(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat) {
 	for kind := range out {
 		out[kind] = new(big.Rat)
 	}

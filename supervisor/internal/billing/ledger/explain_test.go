@@ -105,7 +105,7 @@ func toPico(t *testing.T, amount bulkhead.Total) *big.Int {
 	return r.Num()
 }
 
-func TestCurrentRatesPreferTenantPriceBook(t *testing.T) {
+func TestTenantPricesTakePrecedenceOverPlatformPrices(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	book := func(tenant bulkhead.TenantID, input string) manifest.Object {
 		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook},
@@ -125,7 +125,7 @@ func TestCurrentRatesPreferTenantPriceBook(t *testing.T) {
 	}
 }
 
-func TestCostDriversAddUpToDifference(t *testing.T) {
+func TestCausesOfCostChangeAddUpToCostDifferenceBetweenPeriods(t *testing.T) {
 	seeds := uint64(1000)
 	if testing.Short() {
 		seeds = 100

@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// globexReports returns the rows of several reports that concern the tenant globex.
-func globexReports(t *testing.T, l *Ledger) string {
+// reportRowsOfTenantGlobex returns the rows of several reports that concern the tenant globex.
+func reportRowsOfTenantGlobex(t *testing.T, l *Ledger) string {
 	var out []string
 	for _, q := range []Query{
 		{By: Dimensions(), Tenant: "globex"}, {By: []string{"tenant"}},
@@ -42,7 +42,7 @@ func globexReports(t *testing.T, l *Ledger) string {
 // A compromised worker signs 10,000 receipts per round with invented keys, projects, models, providers,
 // days and currencies, long names and maximal numbers. The replicated state must stay bounded and flag
 // the tenant, and another tenant's reports must not change.
-func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
+func TestCompromisedWorkerCannotBloatClusterStateOrAlterOtherTenantsReports(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs 30,000 receipts to reach and stay at the cardinality limit")
 	}
@@ -70,7 +70,7 @@ func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
 			}
 			return n
 		}
-		before, empty := globexReports(t, l), size()
+		before, empty := reportRowsOfTenantGlobex(t, l), size()
 
 		if err := commit(bad, func(r *receipt.Receipt) { r.Project, r.Env = "invented", "prod" }); !errors.Is(err, ErrRejected) {
 			t.Errorf("a project without a key: %v", err)
@@ -109,7 +109,7 @@ func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
 		if got := c.state.View().TenantsAtCardinalityLimit(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
 			t.Errorf("the alarm names %v", got)
 		}
-		if after := globexReports(t, l); after != before {
+		if after := reportRowsOfTenantGlobex(t, l); after != before {
 			t.Errorf("the other tenant's report changed from\n%s\nto\n%s", before, after)
 		}
 		rows, err := l.Report(Query{By: []string{"tenant"}, Tenant: "acme"})

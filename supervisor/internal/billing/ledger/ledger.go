@@ -40,8 +40,8 @@ type Archive interface {
 // The rate limit for the batches of usage receipts from one tenant's worker. All tenants share the Raft log,
 // so a compromised worker must not be able to fill it.
 const (
-	batchBytesPerSecond      = 512 << 10 // per tenant; enough for the hashes of 16,000 usage receipts per second
-	minRateLimitedBatchBytes = 16 << 10  // the rate limit counts a smaller batch as this many bytes
+	maxUsageBatchBytesPerSecond = 512 << 10 // per tenant; enough for the hashes of 16,000 usage receipts per second
+	minRateLimitedBatchBytes    = 16 << 10  // the rate limit counts a smaller batch as this many bytes
 )
 
 // Ledger commits receipt batches to the cluster state and builds usage reports. Its methods may be
@@ -69,7 +69,7 @@ func (l *Ledger) Commit(ctx context.Context, tenant bulkhead.TenantID, raw []byt
 	if err != nil {
 		return 0, err
 	}
-	rateLimitDelay := time.After(time.Duration(max(len(raw), minRateLimitedBatchBytes)) * time.Second / batchBytesPerSecond)
+	rateLimitDelay := time.After(time.Duration(max(len(raw), minRateLimitedBatchBytes)) * time.Second / maxUsageBatchBytesPerSecond)
 	defer func() {
 		if err == nil && l.OnCommit != nil {
 			l.OnCommit(batch)

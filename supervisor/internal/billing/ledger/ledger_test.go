@@ -64,11 +64,11 @@ func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, erro
 
 // fakeWorker simulates one tenant's worker by signing batches of usage records (receipts).
 type fakeWorker struct {
-	tenant bulkhead.TenantID
-	epoch  bulkhead.Epoch
-	key    ed25519.PrivateKey
-	seq    uint64
-	tree   receipt.Frontier
+	tenant            bulkhead.TenantID
+	epoch             bulkhead.Epoch
+	key               ed25519.PrivateKey
+	lastReceiptSeq    uint64
+	receiptMerkleTree receipt.Frontier
 }
 
 func newCluster(t *testing.T, tenants ...bulkhead.TenantID) *fakeCluster {
@@ -109,22 +109,22 @@ func (c *fakeCluster) startWorker(t *testing.T, tenant bulkhead.TenantID) *fakeW
 // default record.
 func (s *fakeWorker) signBatch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
 	t.Helper()
-	b := receipt.Batch{Tenant: s.tenant, Epoch: s.epoch, From: s.seq + 1}
+	b := receipt.Batch{Tenant: s.tenant, Epoch: s.epoch, From: s.lastReceiptSeq + 1}
 	for _, edit := range edits {
-		s.seq++
+		s.lastReceiptSeq++
 		r := receipt.Receipt{
-			Tenant: s.tenant, Seq: s.seq, Epoch: s.epoch, Request: bulkhead.NewRequestID(time.Now()), Attempt: 1, Final: true,
+			Tenant: s.tenant, Seq: s.lastReceiptSeq, Epoch: s.epoch, Request: bulkhead.NewRequestID(time.Now()), Attempt: 1, Final: true,
 			Outcome: bulkhead.Served, Status: 200, Day: "2026-03-01", Endpoint: "chat/completions", Model: "fast",
 			Usage: bulkhead.Usage{Input: 10, Output: 5}, Cost: 1_500_000_000, Currency: "USD", Salt: strings.Repeat("0a", 16),
 		}
 		edit(&r)
 		line := r.AppendJSON(nil)
-		s.tree.Append(receipt.LeafHash(line))
+		s.receiptMerkleTree.Append(receipt.LeafHash(line))
 		b.Leaves = append(b.Leaves, line)
 	}
-	b.To = s.seq
-	b.TreeSize = s.tree.Size()
-	b.Root = s.tree.Root()
+	b.To = s.lastReceiptSeq
+	b.TreeSize = s.receiptMerkleTree.Size()
+	b.Root = s.receiptMerkleTree.Root()
 	raw, err := receipt.SignBatch(&b, s.key)
 	if err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestRepeatedUsageBatchIsCountedOnce(t *testing.T) {
 	}
 }
 
-func TestCommitRetriesAfterTransientFailure(t *testing.T) {
+func TestUsageBatchCommitRetriesAfterTransientFailure(t *testing.T) {
 	trouble := bulkhead.NewError(bulkhead.CodeNoLeader, "no leader")
 	lost := errors.New("unknown whether the command was applied")
 	for name, set := range map[string]func(c *fakeCluster, until int){
@@ -195,7 +195,7 @@ func failUntil(until int, err error) func(int) error {
 	}
 }
 
-func TestCommitStopsWhenContextEnds(t *testing.T) {
+func TestUsageBatchCommitStopsWhenContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acme")
 		l, w := NewLedger(c), c.startWorker(t, "acme")
@@ -219,7 +219,7 @@ func TestForgedUsageBatchesAreRejected(t *testing.T) {
 	stranger := *w
 	_, stranger.key, _ = ed25519.GenerateKey(nil)
 	skipped := *w
-	skipped.seq += 5
+	skipped.lastReceiptSeq += 5
 	for name, raw := range map[string][]byte{
 		"nothing":          nil,
 		"rubbish":          []byte("BHR1 and so on"),
@@ -409,8 +409,8 @@ func TestUsageBatchCommitsAreRateLimited(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := c.proposalCount - before; n != 5*batchBytesPerSecond/minRateLimitedBatchBytes {
-			t.Errorf("%d batches in 5 s, want %d", n, 5*batchBytesPerSecond/minRateLimitedBatchBytes)
+		if n := c.proposalCount - before; n != 5*maxUsageBatchBytesPerSecond/minRateLimitedBatchBytes {
+			t.Errorf("%d batches in 5 s, want %d", n, 5*maxUsageBatchBytesPerSecond/minRateLimitedBatchBytes)
 		}
 	})
 }

@@ -270,11 +270,11 @@ func Sum(rows []state.UsageRow, by []string) ([]Row, error) {
 
 // aggregator sums usage rows by group and currency.
 type aggregator struct {
-	view            *state.View
-	query           *Query
-	extractors      []func(*state.UsageRow) string // one function per dimension of the query
-	groupIndexByKey map[string]int                 // maps the NUL-terminated dimension values to an index into groups
-	groups          [][]*Row                       // each group has one row per currency, sorted by currency
+	view                *state.View
+	query               *Query
+	dimensionExtractors []func(*state.UsageRow) string // one function per dimension of the query
+	groupIndexByKey     map[string]int                 // maps the NUL-terminated dimension values to an index into groups
+	groups              [][]*Row                       // each group has one row per currency, sorted by currency
 
 	// scratchValues and scratchKey are scratch buffers for add.
 	scratchValues []string
@@ -284,14 +284,14 @@ type aggregator struct {
 func newAggregator(view *state.View, q *Query) *aggregator {
 	agg := &aggregator{view: view, query: q, groupIndexByKey: map[string]int{}}
 	for _, by := range q.By {
-		agg.extractors = append(agg.extractors, dimensions[slices.Index(Dimensions(), by)].value)
+		agg.dimensionExtractors = append(agg.dimensionExtractors, dimensions[slices.Index(Dimensions(), by)].value)
 	}
 	return agg
 }
 
 func (agg *aggregator) add(r *state.UsageRow, isPrevious bool) {
 	agg.scratchValues, agg.scratchKey = agg.scratchValues[:0], agg.scratchKey[:0]
-	for i, extract := range agg.extractors {
+	for i, extract := range agg.dimensionExtractors {
 		agg.scratchValues = append(agg.scratchValues, extract(r))
 		agg.scratchKey = append(append(agg.scratchKey, agg.scratchValues[i]...), 0)
 	}

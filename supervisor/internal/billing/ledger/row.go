@@ -79,7 +79,7 @@ var measures = append([]measure{
 	{"retried", func(f *receipt.Totals) any { return &f.Retried }},
 	{"estimated_tokens", func(f *receipt.Totals) any { return &f.Estimated }},
 	{"suspect", func(f *receipt.Totals) any { return &f.Suspect }},
-}, remainingUsageClassColumns()...)
+}, columnsForUnlistedBillableUnits()...)
 
 // measures returns the row's result columns, such as costs and counts, including those for the previous period if
 // it has them.
@@ -90,9 +90,9 @@ func (r *Row) measures() []measure {
 	return append(slices.Clip(measures), measure{name: "cost_before"}, measure{name: "owner"})
 }
 
-// remainingUsageClassColumns returns a report column for each class of billable units (token types, images and so
+// columnsForUnlistedBillableUnits returns a report column for each class of billable units (token types, images and so
 // on) that the variable measures does not list explicitly.
-func remainingUsageClassColumns() (out []measure) {
+func columnsForUnlistedBillableUnits() (out []measure) {
 	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
 		name := c.Name()
 		if c.Kind() != bulkhead.NonTokenUnits {

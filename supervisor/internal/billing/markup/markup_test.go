@@ -12,7 +12,7 @@ import (
 
 // When an amount is divided by weights, each part is within 10^-12 currency units of its exact share. Of two parts
 // with equal weights, the later never gets more.
-func TestAllocatedPartsAddUpToAmount(t *testing.T) {
+func TestWeightedSharesOfAnAmountAddUpToThatAmount(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		amount := rapid.Int64Range(0, math.MaxInt64).Draw(t, "amount")
 		weights := rapid.SliceOfN(rapid.OneOf(rapid.Int64Range(0, 5), rapid.Int64Range(0, math.MaxInt64)), 1, 50).Draw(t, "weights")

@@ -19,12 +19,12 @@ import (
 // merkleLeafReader reads the leaves of a tenant's Merkle tree of receipts, first from the archive files and
 // then from the journal. It implements tlog.HashReader.
 type merkleLeafReader struct {
-	ctx       context.Context
-	fetch     LeafFetcher
-	files     archive.BlobStore
-	archived  []command.ArchiveReceipts
-	leafCount uint64 // total number of leaves in the tree
-	lastSeq   uint64 // sequence number of the journal record that holds the tree's last receipt
+	ctx            context.Context
+	fetch          LeafFetcher
+	files          archive.BlobStore
+	archiveFiles   []command.ArchiveReceipts
+	leafCount      uint64 // total number of leaves in the tree
+	lastJournalSeq uint64 // sequence number of the journal record that holds the tree's last receipt
 }
 
 // leafFunc receives the hash of the receipt at index in the tenant's Merkle tree. canonical is the encoded
@@ -38,8 +38,8 @@ var errStopIteration = errors.New("stop iteration")
 // the leaves that are still in the tenant's journal.
 func (l *merkleLeafReader) forEach(request bulkhead.RequestID, wanted func(a *command.ArchiveReceipts) bool, fn leafFunc) error {
 	first, after := uint64(0), uint64(0)
-	for i := range l.archived {
-		a := &l.archived[i]
+	for i := range l.archiveFiles {
+		a := &l.archiveFiles[i]
 		if wanted(a) {
 			if err := l.readFile(request, a, fn); err != nil {
 				return err
@@ -47,7 +47,7 @@ func (l *merkleLeafReader) forEach(request bulkhead.RequestID, wanted func(a *co
 		}
 		first, after = a.First+a.Count, a.Seq
 	}
-	q := url.Values{"request": {string(request)}, "after": {strconv.FormatUint(after, 10)}, "to": {strconv.FormatUint(l.lastSeq, 10)}}
+	q := url.Values{"request": {string(request)}, "after": {strconv.FormatUint(after, 10)}, "to": {strconv.FormatUint(l.lastJournalSeq, 10)}}
 	return l.readFromWorker(q, nil, first, l.leafCount, fn)
 }
 

@@ -48,7 +48,7 @@ func (p *Prover) Prove(
 		return nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no such tenant.")
 	}
 	reader := &merkleLeafReader{ctx: ctx, fetch: fetch, files: p.Files,
-		archived: view.ReceiptArchives(tenant), leafCount: t.TreeSize, lastSeq: t.AppliedSeq}
+		archiveFiles: view.ReceiptArchives(tenant), leafCount: t.TreeSize, lastJournalSeq: t.AppliedSeq}
 	r, index, err := reader.findReceipt(request)
 	if err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ import (
 
 // A compromised worker of acme has committed the hash of a receipt that names the tenant globex. The
 // cluster must not sign a proof that globex made the request.
-func TestReceiptOfAnotherTenantCannotBeProven(t *testing.T) {
+func TestNoInclusionProofIsIssuedForBillingRecordNamingAnotherTenant(t *testing.T) {
 	f := admintest.New(t, nil)
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -104,7 +104,7 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func TestWorkerMayDeleteReceiptsOnlyAfterTheirArchiveIsReplicated(t *testing.T) {
+func TestWorkerMayDeleteBillingRecordsOnlyAfterTheirArchiveIsReplicated(t *testing.T) {
 	f := admintest.New(t, nil)
 	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
 		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}
@@ -137,7 +137,7 @@ func TestWorkerMayDeleteReceiptsOnlyAfterTheirArchiveIsReplicated(t *testing.T) 
 
 // A compromised worker could try to make the cluster store one archive file per usage receipt. Once its daily
 // quota is used up, Archive fetches no small files and only tells the worker which receipts it may delete.
-func TestSmallArchiveFilesAreLimitedByQuota(t *testing.T) {
+func TestSmallBillingArchiveFilesAreNotCreatedOnceTenantQuotaIsUsedUp(t *testing.T) {
 	f := admintest.New(t, nil)
 	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
 		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}

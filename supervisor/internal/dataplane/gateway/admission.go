@@ -81,27 +81,27 @@ func (a *admissionQueue) release() {
 	}
 }
 
-// contentionTracker tracks whether more than one tenant is sending requests.
-type contentionTracker struct {
-	latestTenant   atomic.Pointer[tenant] // tenant of the most recent request
-	changedAtNanos atomic.Int64           // when latestTenant last changed, in Unix nanoseconds
+// tenantContentionTracker tracks whether more than one tenant is sending requests.
+type tenantContentionTracker struct {
+	latestTenant         atomic.Pointer[tenant] // tenant of the most recent request
+	tenantChangedAtNanos atomic.Int64           // when latestTenant last changed, in Unix nanoseconds
 }
 
-// contentionWindow is how long the lower of a tenant's two concurrency limits, TenantLimits.AdmissionSlots,
+// tenantContentionWindow is how long the lower of a tenant's two concurrency limits, TenantLimits.AdmissionSlots,
 // applies after consecutive requests came from different tenants.
-const contentionWindow = time.Second
+const tenantContentionWindow = time.Second
 
 // recordRequest records that t sent a request at now.
-func (c *contentionTracker) recordRequest(t *tenant, now time.Time) {
+func (c *tenantContentionTracker) recordRequest(t *tenant, now time.Time) {
 	if old := c.latestTenant.Swap(t); old != t && old != nil {
-		c.changedAtNanos.Store(now.UnixNano())
+		c.tenantChangedAtNanos.Store(now.UnixNano())
 	}
 }
 
-// slotsPerTenant returns how many requests of one tenant may be in the process of being handed to its worker
+// concurrencyLimitPerTenant returns how many requests of one tenant may be in the process of being handed to its worker
 // at once: AdmissionSlots while several tenants are sending requests, and UncontendedAdmissionSlots otherwise.
-func (c *contentionTracker) slotsPerTenant(limits *TenantLimits) int {
-	if time.Now().UnixNano()-c.changedAtNanos.Load() < int64(contentionWindow) {
+func (c *tenantContentionTracker) concurrencyLimitPerTenant(limits *TenantLimits) int {
+	if time.Now().UnixNano()-c.tenantChangedAtNanos.Load() < int64(tenantContentionWindow) {
 		return limits.AdmissionSlots
 	}
 	return limits.UncontendedAdmissionSlots

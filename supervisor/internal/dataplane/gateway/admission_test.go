@@ -14,7 +14,7 @@ func newTestAdmission(limit *int) *admissionQueue {
 
 // Requests that wait at a tenant's concurrency limit proceed in arrival order, and a canceled request does not
 // count against the limit.
-func TestAdmissionIsFIFOAndLimited(t *testing.T) {
+func TestRequestsBeyondConcurrencyLimitWaitAndProceedInArrivalOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := 2
 		e := newTestAdmission(&limit)
@@ -68,7 +68,7 @@ func TestAdmissionIsFIFOAndLimited(t *testing.T) {
 }
 
 // A request that waits for a slow provider must not block other requests.
-func TestAdmissionSlotIsReleasedAfterTimeout(t *testing.T) {
+func TestSlowRequestStopsCountingAgainstConcurrencyLimitAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := 1
 		e := newTestAdmission(&limit)
@@ -88,26 +88,26 @@ func TestAdmissionSlotIsReleasedAfterTimeout(t *testing.T) {
 }
 
 // A tenant's concurrency limit drops to AdmissionSlots when a second tenant sends a request, and rises again
-// after contentionWindow.
+// after tenantContentionWindow.
 func TestTenantConcurrencyLimitDropsWhileOtherTenantsAreActive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := TenantLimits{}.withDefaults()
-		var c contentionTracker
+		var c tenantContentionTracker
 		a, b := &tenant{}, &tenant{}
 		for range 3 {
 			c.recordRequest(a, time.Now())
 		}
-		if got := c.slotsPerTenant(&limits); got != limits.UncontendedAdmissionSlots {
+		if got := c.concurrencyLimitPerTenant(&limits); got != limits.UncontendedAdmissionSlots {
 			t.Errorf("alone: %d, want %d", got, limits.UncontendedAdmissionSlots)
 		}
 		c.recordRequest(b, time.Now())
-		if got := c.slotsPerTenant(&limits); got != limits.AdmissionSlots {
+		if got := c.concurrencyLimitPerTenant(&limits); got != limits.AdmissionSlots {
 			t.Errorf("two tenants: %d, want %d", got, limits.AdmissionSlots)
 		}
 		c.recordRequest(a, time.Now())
-		time.Sleep(contentionWindow)
+		time.Sleep(tenantContentionWindow)
 		c.recordRequest(a, time.Now())
-		if got := c.slotsPerTenant(&limits); got != limits.UncontendedAdmissionSlots {
+		if got := c.concurrencyLimitPerTenant(&limits); got != limits.UncontendedAdmissionSlots {
 			t.Errorf("alone again: %d, want %d", got, limits.UncontendedAdmissionSlots)
 		}
 	})

@@ -88,7 +88,7 @@ func TestExactlyOneValidCredentialIsRequired(t *testing.T) {
 			if res.StatusCode != row.status || !strings.Contains(body, row.code) {
 				t.Fatalf("%d %s", res.StatusCode, body)
 			}
-			checkIDs(t, res, body)
+			checkResponseHasRequestID(t, res, body)
 			if row.status == 401 {
 				id := res.Header.Get("X-Request-Id")
 				want := `{"error":{"message":"The API key is missing or not valid.","type":"authentication_error",` +
@@ -109,7 +109,7 @@ func TestExactlyOneValidCredentialIsRequired(t *testing.T) {
 
 // Every request needs an API key, including those for unknown paths and with any method. Only health checks
 // work without a key.
-func TestEveryRouteNeedsAKey(t *testing.T) {
+func TestEveryPathAndMethodRequiresAnAPIKey(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) { c.ListenerLimits.FailuresPerMin = 1 << 30 })
 	paths := []string{"/", "/v1", "/healthz", "/metrics", "/admin/v1/tenants", "/v1/unknown", "/v1/models/x"}
 	for _, e := range bulkhead.Endpoints() {
@@ -159,7 +159,7 @@ func TestInvalidKeysAreRateLimitedPerAddress(t *testing.T) {
 
 // A node whose copy of the cluster's API keys may be outdated responds with 503 instead of reporting an unknown
 // key or a suspension. Valid and revoked keys are handled as usual.
-func TestStaleKeyTableReturns503ForUnknownKeys(t *testing.T) {
+func TestNodeWithOutdatedAPIKeyCacheReturns503ForUnknownKeys(t *testing.T) {
 	r := newTestGateway(t, nil)
 	r.workers.start("acme", echo)
 	r.keys.add("bh_revoked_0123456789abcdefghijklmnopqrstuv", Identity{Tenant: "acme", Key: "k_old", Revoked: true})
@@ -197,7 +197,7 @@ func TestOnlyAllowlistedHeadersReachWorker(t *testing.T) {
 		"X-Bulkhead-Client: 192.0.2.1", "X-Bulkhead-Tenant: globex",
 		"Cookie: a=b", "Forwarded: for=1", "X-Forwarded-For: 1.2.3.4", "Metadata-Flavor: Google", "OpenAI-Organization: o", "TE: trailers",
 		"Connection: keep-alive, x-a", "X-A: b", "Accept-Encoding: gzip", "User-Agent: u"))
-	checkIDs(t, res, "")
+	checkResponseHasRequestID(t, res, "")
 	if res.Header.Get("Set-Cookie") != "" || res.Header.Get("X-Bulkhead-Route") != "main/tiny" {
 		t.Errorf("response headers %v", res.Header)
 	}
@@ -246,13 +246,13 @@ func TestInvalidHeadersAreRejectedWithErrorCode(t *testing.T) {
 			if res.StatusCode != row.status || !strings.Contains(body, row.code) {
 				t.Errorf("%d %s", res.StatusCode, body)
 			}
-			checkIDs(t, res, body)
+			checkResponseHasRequestID(t, res, body)
 		})
 	}
 }
 
 // The connection of an unauthenticated client that never sends its body is closed after a second.
-func TestRejectionDoesNotWaitForBody(t *testing.T) {
+func TestUnauthenticatedRequestIsRejectedWithoutWaitingForItsBody(t *testing.T) {
 	r := newTestGateway(t, nil)
 	w := r.dial(t)
 	w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\nContent-Length: 1000\r\n\r\n1")

@@ -76,7 +76,7 @@ func (x *exchange) lookupCredential(cred string) (identity Identity, err *bulkhe
 }
 
 // authenticateToken returns the identity of the user to whom token was issued. Errors of
-// unexpected kinds become errIdentityProvider (503), so that a failing identity provider never
+// unexpected kinds become errIdentityProviderUnavailable (503), so that a failing identity provider never
 // looks like an invalid token.
 func (x *exchange) authenticateToken(ctx context.Context, token string) (Identity, *bulkhead.Error) {
 	identity, err := x.g.cfg.Tokens.Authenticate(ctx, token)
@@ -85,7 +85,7 @@ func (x *exchange) authenticateToken(ctx context.Context, token string) (Identit
 	}
 	e := bulkhead.AsError(err)
 	if e.Kind != bulkhead.Unauthenticated && e.Kind != bulkhead.PermissionDenied && e.Kind != bulkhead.Unavailable {
-		e = errIdentityProvider.WithCause(err)
+		e = errIdentityProviderUnavailable.WithCause(err)
 	}
 	if e.Kind == bulkhead.Unavailable {
 		x.g.cfg.Log.Warn("identity provider is unavailable", zap.String("request", string(x.id)), zap.Error(err))

@@ -41,7 +41,7 @@ func (x *exchange) readBody(p []byte) (int, error) {
 	}
 	switch {
 	case x.bytesIn > x.g.cfg.TenantLimits.MaxBody:
-		return n, errTooLarge
+		return n, errBodyTooLarge
 	case err == io.EOF:
 		x.body.fullyRead = true
 		if x.body.hasDeadline {

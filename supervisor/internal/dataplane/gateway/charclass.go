@@ -15,9 +15,9 @@ const (
 )
 
 // classesByByte maps each byte to its classes. It is read-only.
-var classesByByte = makeClasses()
+var classesByByte = buildCharClassTable()
 
-func makeClasses() (t [256]charClass) {
+func buildCharClassTable() (t [256]charClass) {
 	for c := range 256 {
 		b := byte(c)
 		digit := b >= '0' && b <= '9'

@@ -33,7 +33,7 @@ type workerRequest struct {
 // forward sends the admitted request to the tenant's worker and the worker's response
 // to the client.
 func (x *exchange) forward() {
-	x.g.contention.recordRequest(x.tenant, time.Now())
+	x.g.tenantContention.recordRequest(x.tenant, time.Now())
 	releaseSlot, err := x.tenant.admission.acquire(x.r.Context(), x.g.cfg.TenantLimits.AdmissionSlotTimeout)
 	if err != nil {
 		x.fail(errClientGone)
@@ -68,7 +68,7 @@ func (x *exchange) tryOnce(out *workerRequest, releaseSlot func()) error {
 	reusable := false
 	defer func() {
 		if stop() && reusable {
-			x.tenant.pool.put(conn)
+			x.tenant.workerConns.put(conn)
 		} else {
 			conn.Close()
 		}
@@ -110,7 +110,7 @@ func (x *exchange) prepareRequest(out *workerRequest) error {
 	if n < 0 {
 		return x.prepareChunked(out, b)
 	}
-	b = appendFraming(b, n)
+	b = appendBodyFramingHeader(b, n)
 	if n > maxBufferedBody {
 		out.headersAndBodyStart, out.hasMoreBody = b, true
 		return nil
@@ -137,10 +137,10 @@ func (x *exchange) prepareChunked(out *workerRequest, head []byte) error {
 		return err
 	}
 	if complete {
-		out.headersAndBodyStart = append(appendFraming(head, int64(len(body))), body...)
+		out.headersAndBodyStart = append(appendBodyFramingHeader(head, int64(len(body))), body...)
 		return nil
 	}
-	out.headersAndBodyStart = appendFraming(head, -1)
+	out.headersAndBodyStart = appendBodyFramingHeader(head, -1)
 	out.headersAndBodyStart = fmt.Appendf(out.headersAndBodyStart, "%x\r\n", len(body))
 	out.headersAndBodyStart = append(append(out.headersAndBodyStart, body...), "\r\n"...)
 	out.hasMoreBody, out.chunked = true, true
@@ -163,7 +163,7 @@ func (x *exchange) acquireAndConnect(out *workerRequest) (worker Worker, conn *w
 		})
 		x.tenant.waitingRequests.Add(-1)
 		if err != nil {
-			return nil, nil, nil, x.acquireError(err)
+			return nil, nil, nil, x.clientErrorForFailedAcquire(err)
 		}
 		late := time.Since(began) >= workerExitGrace
 		alreadyFailed := out.failedWorkerEpoch != 0 && worker.Epoch() == out.failedWorkerEpoch
@@ -210,14 +210,14 @@ func (x *exchange) connectAndSend(worker Worker, out *workerRequest) (conn *work
 		case !conn.reused:
 			return nil, nil, errWorkerUnavailable.WithCause(fmt.Errorf("write to worker: %w", err))
 		}
-		x.tenant.pool.closeIdle(time.Time{}) // the other pooled connections are probably broken too
+		x.tenant.workerConns.closeIdle(time.Time{}) // the other pooled connections are probably broken too
 	}
 }
 
 // workerConn returns a pooled connection to the worker or opens a new connection.
 func (x *exchange) workerConn(worker Worker) (*workerConn, error) {
 	epoch := worker.Epoch()
-	l := x.tenant.pool.get(epoch)
+	l := x.tenant.workerConns.get(epoch)
 	if l == nil {
 		conn, err := worker.Dial(x.r.Context())
 		if err != nil {
@@ -286,7 +286,7 @@ func frameChunk(buf []byte, lead, n int, last bool) []byte {
 }
 
 // connectionLostError returns the error for a request whose connection to the worker failed after the
-// request was sent: errClientGone if the client has disconnected, else errOutcomeUnknown, which wraps
+// request was sent: errClientGone if the client has disconnected, else errRequestOutcomeUnknown, which wraps
 // err. It also resets the response headers.
 func (x *exchange) connectionLostError(err error) error {
 	clear(x.w.Header()) // may hold headers of the worker's response
@@ -294,10 +294,10 @@ func (x *exchange) connectionLostError(err error) error {
 	if x.clientGone() {
 		return errClientGone
 	}
-	return errOutcomeUnknown.WithCause(err)
+	return errRequestOutcomeUnknown.WithCause(err)
 }
 
-func (x *exchange) acquireError(err error) error {
+func (x *exchange) clientErrorForFailedAcquire(err error) error {
 	if x.clientGone() {
 		return errClientGone
 	}
@@ -373,7 +373,7 @@ func (x *exchange) copyResponse(resp *workerResponse) {
 func (x *exchange) readMoreResponseBody(resp *workerResponse) error {
 	full := resp.writeOffset == len(resp.buf)
 	if full && len(resp.buf) == smallBufferBytes && tryAdd(&x.tenant.bufferedBytes, copyBufferBytes, x.g.cfg.TenantLimits.BufferedBytes) {
-		x.reservedBytes += copyBufferBytes
+		x.reservedBufferBytes += copyBufferBytes
 		resp.grow()
 	}
 	return resp.fill()
@@ -388,7 +388,7 @@ func (x *exchange) endTruncatedResponse(body *bodyWriter, err error) {
 	}
 	x.warn("worker's response was truncated", err)
 	x.result = resultTruncated
-	if !body.isEventStream || !body.fail(errOutcomeUnknown) {
+	if !body.isEventStream || !body.fail(errRequestOutcomeUnknown) {
 		x.abort()
 	}
 }

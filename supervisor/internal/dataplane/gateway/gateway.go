@@ -127,13 +127,13 @@ type Config struct {
 // Gateway is the HTTP server for clients. Create it with New, start it with Run and drain it
 // with Shutdown. Its methods are safe for concurrent use.
 type Gateway struct {
-	cfg        Config
-	tls        *tls.Config
-	ipLimiter  *ipLimiter
-	metrics    *metrics
-	buffers    bufferPool
-	tenants    sync.Map // bulkhead.TenantID -> *tenant
-	contention contentionTracker
+	cfg              Config
+	tls              *tls.Config
+	ipLimiter        *ipLimiter
+	metrics          *metrics
+	buffers          bufferPool
+	tenants          sync.Map // bulkhead.TenantID -> *tenant
+	tenantContention tenantContentionTracker
 
 	http1Queue, http2Queue   *connQueue // accepted HTTP/1 and HTTP/2 connections
 	http1Server, http2Server *http.Server
@@ -255,7 +255,7 @@ func (g *Gateway) Close() error {
 	err := errors.Join(g.http1Server.Close(), g.http2Server.Close())
 	g.http1Queue.Close() // the servers close the queues only if Run was called
 	g.http2Queue.Close()
-	g.tenants.Range(func(_, t any) bool { t.(*tenant).pool.close(); return true })
+	g.tenants.Range(func(_, t any) bool { t.(*tenant).workerConns.close(); return true })
 	return err
 }
 
@@ -270,7 +270,7 @@ func (g *Gateway) stopAccepting() {
 // ended, so that no dead connection stays open until the next worker starts.
 func (g *Gateway) Disconnect(id bulkhead.TenantID) {
 	if t, ok := g.tenants.Load(id); ok {
-		t.(*tenant).pool.closeIdle(time.Time{})
+		t.(*tenant).workerConns.closeIdle(time.Time{})
 	}
 }
 
@@ -287,7 +287,7 @@ func (g *Gateway) runCleanup() {
 		case now := <-tick.C:
 			g.ipLimiter.sweep(now)
 			g.tenants.Range(func(_, t any) bool {
-				t.(*tenant).pool.closeIdle(now.Add(-workerConnIdleTimeout))
+				t.(*tenant).workerConns.closeIdle(now.Add(-workerConnIdleTimeout))
 				return true
 			})
 		case <-g.closing:

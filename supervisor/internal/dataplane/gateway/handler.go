@@ -16,22 +16,22 @@ import (
 
 // exchange is one request and its response. Only the handler's goroutine uses it.
 type exchange struct {
-	g          *Gateway
-	w          http.ResponseWriter
-	r          *http.Request
-	http1Conn  *strictConn  // nil on HTTP/2
-	http2Conn  *countedConn // nil on HTTP/1
-	peer       *connTracker
-	clientAddr netip.Addr // result of Gateway.clientAddr; zero if the client has no IP address
-	id         bulkhead.RequestID
-	format     bulkhead.APIFormat // API format in which errors are sent
+	g           *Gateway
+	w           http.ResponseWriter
+	r           *http.Request
+	http1Conn   *strictConn  // nil on HTTP/2
+	http2Conn   *countedConn // nil on HTTP/1
+	connTracker *connTracker
+	clientAddr  netip.Addr // result of Gateway.clientAddr; zero if the client has no IP address
+	id          bulkhead.RequestID
+	errorFormat bulkhead.APIFormat // API format in which errors are sent
 
 	// The following fields are set by the method admit, which authenticates the request and checks its limits.
-	tenant        *tenant // nil until authenticated
-	identity      Identity
-	endpoint      *bulkhead.EndpointSpec
-	path          string // path of the request to the worker
-	reservedBytes int64  // buffer bytes that this request counts against its tenant's limit
+	tenant              *tenant // nil until authenticated
+	identity            Identity
+	endpoint            *bulkhead.EndpointSpec
+	workerPath          string // path of the request to the worker
+	reservedBufferBytes int64  // buffer bytes that this request counts against its tenant's limit
 
 	startedAt          time.Time
 	body               bodyReadState
@@ -47,17 +47,17 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := exchange{g: g, w: w, r: r, startedAt: time.Now()}
 	switch c := r.Context().Value(connKey{}).(type) {
 	case *strictConn:
-		x.http1Conn, x.peer = c, c.peer
+		x.http1Conn, x.connTracker = c, c.tracker
 		c.bodyUnread.Store(false)
 	case *countedConn:
-		x.http2Conn, x.peer = c, c.peer
+		x.http2Conn, x.connTracker = c, c.tracker
 	default:
 		panic("internal error: request without a connection")
 	}
 	if x.serveHealthCheck() {
 		return
 	}
-	x.clientAddr = x.g.clientAddr(x.peer.addr, r.Header["X-Forwarded-For"])
+	x.clientAddr = x.g.clientAddr(x.connTracker.addr, r.Header["X-Forwarded-For"])
 	x.id = bulkhead.NewRequestID(x.startedAt)
 	x.initHeader()
 	defer x.recordResult() // This also runs when abort panics.
@@ -97,13 +97,13 @@ func (x *exchange) recordResult() {
 			tenant = string(x.tenant.id)
 		}
 		e.Write(zap.String("request", string(x.id)), zap.String("tenant", tenant), zap.String("key", string(x.identity.Key)),
-			zap.String("path", x.path), zap.Stringer("result", x.result), zap.Int64("in", x.bytesIn), zap.Int64("out", x.bytesOut),
+			zap.String("path", x.workerPath), zap.Stringer("result", x.result), zap.Int64("in", x.bytesIn), zap.Int64("out", x.bytesOut),
 			zap.Duration("took", time.Since(x.startedAt)))
 	}
-	if x.http2Conn != nil && x.result == resultCanceled && x.status == 0 && x.peer.recordReset(x.g.cfg.ListenerLimits.Streams) {
+	if x.http2Conn != nil && x.result == resultCanceled && x.status == 0 && x.connTracker.recordReset(x.g.cfg.ListenerLimits.Streams) {
 		x.http2Conn.Close()
 	}
-	counters := &x.g.metrics.unauthenticated
+	counters := &x.g.metrics.unauthenticatedRequests
 	if x.tenant != nil {
 		counters = &x.tenant.metrics.requests
 		x.tenant.metrics.bytesIn.Add(float64(x.bytesIn))
@@ -133,7 +133,7 @@ func (x *exchange) reject(err *bulkhead.Error) {
 	h := x.w.Header()
 	err.SetHeader(h)
 	h["X-Content-Type-Options"] = []string{"nosniff"}
-	body := append(err.Body(x.format, x.id), '\n')
+	body := append(err.Body(x.errorFormat, x.id), '\n')
 	h["Content-Length"] = []string{strconv.Itoa(len(body))}
 	x.w.WriteHeader(err.Status())
 	x.status = err.Status()
@@ -174,15 +174,15 @@ func (x *exchange) limitUnreadBodyDiscard() {
 	if x.http1Conn == nil || x.r.Body == http.NoBody || x.body.fullyRead || x.http1Conn.messageComplete() {
 		return // HTTP/2 resets the stream instead
 	}
-	x.setReadDeadline(time.Now().Add(discardTimeout))
-	if x.r.ContentLength < 0 || x.r.ContentLength > maxDiscardBytes {
+	x.setReadDeadline(time.Now().Add(unreadBodyDiscardTimeout))
+	if x.r.ContentLength < 0 || x.r.ContentLength > maxUnreadBodyDiscardBytes {
 		x.w.Header().Set("Connection", "close")
 	}
 }
 
 const (
-	discardTimeout  = time.Second // time limit for discarding an unread body
-	maxDiscardBytes = 64 << 10    // the connection is closed if an unread body is longer
+	unreadBodyDiscardTimeout  = time.Second // time limit for discarding an unread body
+	maxUnreadBodyDiscardBytes = 64 << 10    // the connection is closed if an unread body is longer
 )
 
 // admit decides from the headers alone whether the request is accepted. On success, it has
@@ -199,7 +199,7 @@ func (x *exchange) admit() *bulkhead.Error {
 	}
 	raw, _, _ := strings.Cut(x.r.RequestURI, "?")
 	path, firstEscape, err := cleanPath(raw)
-	x.format = errorFormat(x.r.Header, path)
+	x.errorFormat = errorFormat(x.r.Header, path)
 	if err != nil {
 		return err
 	}
@@ -219,7 +219,7 @@ func (x *exchange) admit() *bulkhead.Error {
 // 9110, section 7.8, permits, with one exception: OpenAI's clients try a WebSocket on endpoints
 // that take POST, and fall back to POST only after status 426.
 func (x *exchange) resolveEndpoint(path string, firstEscape int) *bulkhead.Error {
-	x.endpoint, x.path = findEndpoint(path, firstEscape)
+	x.endpoint, x.workerPath = findEndpoint(path, firstEscape)
 	if x.endpoint == nil {
 		return errNotFound
 	}
@@ -229,7 +229,7 @@ func (x *exchange) resolveEndpoint(path string, firstEscape int) *bulkhead.Error
 		return nil
 	case method == http.MethodGet && strings.EqualFold(x.r.Header.Get("Upgrade"), "websocket"):
 		h["Upgrade"], h["Connection"] = []string{"HTTP/1.1"}, []string{"Upgrade"}
-		return errUpgrade
+		return errWebSocketUnsupported
 	}
 	h["Allow"] = []string{x.endpoint.Allow}
 	return errMethodNotAllowed
@@ -245,10 +245,10 @@ func (x *exchange) checkBodyHeaders() *bulkhead.Error {
 		delete(x.r.Header, name)
 	default:
 		x.w.Header()["Accept-Encoding"] = []string{"gzip"}
-		return errEncoding
+		return errUnsupportedContentEncoding
 	}
 	if x.r.ContentLength > x.g.cfg.TenantLimits.MaxBody {
-		return errTooLarge
+		return errBodyTooLarge
 	}
 	return nil
 }
@@ -256,7 +256,7 @@ func (x *exchange) checkBodyHeaders() *bulkhead.Error {
 // reserveCapacity counts the request against the tenant's limits. It fails if a limit is reached.
 func (x *exchange) reserveCapacity() *bulkhead.Error {
 	t := x.tenant
-	if !x.peer.assignTenant(t) {
+	if !x.connTracker.assignTenant(t) {
 		x.w.Header().Set("Connection", "close")
 		return errTooManyConnections
 	}
@@ -269,14 +269,14 @@ func (x *exchange) reserveCapacity() *bulkhead.Error {
 	}
 	if !tryAdd(&t.bufferedBytes, need, t.limits.BufferedBytes) {
 		t.inFlight.Add(-1)
-		return t.limitError(errTooManyBytes, time.Now())
+		return t.limitError(errTooManyBufferedBytes, time.Now())
 	}
-	x.reservedBytes = need
+	x.reservedBufferBytes = need
 	return nil
 }
 
 func (x *exchange) releaseCapacity() {
-	x.tenant.bufferedBytes.Add(-x.reservedBytes)
+	x.tenant.bufferedBytes.Add(-x.reservedBufferBytes)
 	x.tenant.inFlight.Add(-1)
 }
 

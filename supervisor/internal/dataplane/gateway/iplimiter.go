@@ -21,10 +21,10 @@ type ipLimiter struct {
 
 // sourceCounters holds the counters of one address. Its fields are protected by ipLimiter.mu.
 type sourceCounters struct {
-	openConns            int       // open connections
-	unauthenticatedConns int       // connections without an authenticated request
-	authFailures         int       // invalid credentials in the current minute
-	windowStart          time.Time // start of the minute that authFailures counts
+	openConns              int       // open connections
+	unauthenticatedConns   int       // connections without an authenticated request
+	authFailures           int       // invalid credentials in the current minute
+	authFailureWindowStart time.Time // start of the minute that authFailures counts
 }
 
 func newIPLimiter(d ListenerLimits) *ipLimiter {
@@ -85,8 +85,8 @@ func (l *ipLimiter) recordFailure(a netip.Addr, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.countersForAddrLocked(sourceAddr(a))
-	if now.Sub(s.windowStart) >= time.Minute {
-		s.windowStart, s.authFailures = now, 0
+	if now.Sub(s.authFailureWindowStart) >= time.Minute {
+		s.authFailureWindowStart, s.authFailures = now, 0
 	}
 	s.authFailures++
 	return s.authFailures > l.limits.FailuresPerMin
@@ -112,7 +112,7 @@ func (l *ipLimiter) sweep(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for a, s := range l.sources {
-		if s.openConns == 0 && now.Sub(s.windowStart) >= time.Minute {
+		if s.openConns == 0 && now.Sub(s.authFailureWindowStart) >= time.Minute {
 			delete(l.sources, a)
 		}
 	}

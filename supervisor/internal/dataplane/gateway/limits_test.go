@@ -67,7 +67,7 @@ func TestInFlightLimitIsEnforcedPerTenant(t *testing.T) {
 }
 
 // Rejections beyond MaxDelayedRejections are sent immediately and close the connection.
-func TestRejectionsAreSentImmediatelyOnceTooManyAreBeingDelayed(t *testing.T) {
+func TestRateLimitResponsesSkipTheirDelayWhenTooManyAreAlreadyDelayed(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) {
 		c.TenantLimits.InFlight = 1
 		c.TenantLimits.MaxDelayedRejections = 2
@@ -317,7 +317,7 @@ func TestInFlightLimitReturns503Not429WhileWorkerIsUnavailable(t *testing.T) {
 }
 
 // Requests that queued up during a worker outage still fill the limits for a moment afterwards.
-func TestLimitErrorStays503ShortlyAfterWorkerOutage(t *testing.T) {
+func TestRequestOverLimitGets503Not429ShortlyAfterWorkerOutage(t *testing.T) {
 	var acme tenant
 	now := time.Now()
 	limitError := func(waiting int64, after time.Duration) *bulkhead.Error {

@@ -38,9 +38,9 @@ func (c *strictConn) linger() {
 		}
 		return
 	}
-	for range maxLingerDiscardBytes / maxDiscardBytes {
+	for range maxLingerDiscardBytes / maxUnreadBodyDiscardBytes {
 		c.Conn.SetReadDeadline(time.Now().Add(lingerTime))
-		if _, err := io.CopyN(io.Discard, c.Conn, maxDiscardBytes); err != nil {
+		if _, err := io.CopyN(io.Discard, c.Conn, maxUnreadBodyDiscardBytes); err != nil {
 			return // the client has closed the connection, or sends too slowly
 		}
 		select {
@@ -53,7 +53,7 @@ func (c *strictConn) linger() {
 
 // linger gives an HTTP/2 client that still sends its body up to lingerTime to read the
 // rejection. net/http resets the stream when the handler returns, and a client that has not
-// read the response by then may lose it. Only maxDiscardBytes of the body are read.
+// read the response by then may lose it. Only maxUnreadBodyDiscardBytes of the body are read.
 func (x *exchange) linger() {
 	if x.http1Conn != nil || x.body.fullyRead || x.r.ContentLength == 0 {
 		return
@@ -64,7 +64,7 @@ func (x *exchange) linger() {
 	if control.Flush() != nil {
 		return // the client has left
 	}
-	if _, err := io.CopyN(io.Discard, x.r.Body, maxDiscardBytes); err != nil {
+	if _, err := io.CopyN(io.Discard, x.r.Body, maxUnreadBodyDiscardBytes); err != nil {
 		return // The body has ended or the deadline has passed.
 	}
 	select {

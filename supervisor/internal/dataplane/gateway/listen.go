@@ -126,16 +126,16 @@ func (g *Gateway) serveConn(raw net.Conn, addr netip.Addr, shared bool) {
 		raw.Close()
 		return
 	}
-	c := &countedConn{Conn: raw, peer: &connTracker{ipLimiter: g.ipLimiter, source: source, addr: addr}}
+	c := &countedConn{Conn: raw, tracker: &connTracker{ipLimiter: g.ipLimiter, sourceAddrCounters: source, addr: addr}}
 	if g.cfg.TLS == nil {
-		g.http1Queue.push(g.newStrictConn(c, c.peer))
+		g.http1Queue.push(g.newStrictConn(c, c.tracker))
 		return
 	}
 	g.handshakes.Go(func() { g.handshake(c) })
 }
 
 func (g *Gateway) newStrictConn(c net.Conn, p *connTracker) *strictConn {
-	return &strictConn{Conn: c, peer: p, pool: &g.buffers, headerTimeout: g.cfg.ListenerLimits.HeaderTimeout, closing: g.closing}
+	return &strictConn{Conn: c, tracker: p, pool: &g.buffers, headerTimeout: g.cfg.ListenerLimits.HeaderTimeout, closing: g.closing}
 }
 
 // handshake performs the TLS handshake and passes the connection to the HTTP server of
@@ -154,7 +154,7 @@ func (g *Gateway) handshake(c *countedConn) {
 		g.http2Queue.push(conn)
 		return
 	}
-	g.http1Queue.push(g.newStrictConn(conn, c.peer))
+	g.http1Queue.push(g.newStrictConn(conn, c.tracker))
 }
 
 // tlsConfig returns a copy of c with TLS 1.2 as the minimum and with the protocols h2

@@ -34,14 +34,14 @@ func (r requestResult) String() string {
 // metrics holds the gateway's metrics. The number of label values is bounded: tenant labels
 // come only from valid credentials, and result labels from the requestResult constants.
 type metrics struct {
-	requests           *prometheus.CounterVec
-	bytes              *prometheus.CounterVec
-	unauthenticated    [numResults]prometheus.Counter
-	authRateLimited    prometheus.Counter
-	connectionsRefused prometheus.Counter
-	handshakesFailed   prometheus.Counter
-	workerConns        *atomic.Int64
-	registry           promauto.Factory
+	requests                *prometheus.CounterVec
+	bodyBytes               *prometheus.CounterVec
+	unauthenticatedRequests [numResults]prometheus.Counter
+	authRateLimited         prometheus.Counter
+	connectionsRefused      prometheus.Counter
+	handshakesFailed        prometheus.Counter
+	workerConns             *atomic.Int64
+	registry                promauto.Factory
 }
 
 // tenantMetrics holds the counters of one tenant, so that they are looked up only once.
@@ -59,7 +59,7 @@ func newMetrics(to prometheus.Registerer) *metrics {
 		requests: reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "requests_total",
 			Help: "Requests by tenant and result at the gateway. The tenant is empty if no credential was valid.",
 		}, []string{"tenant", "result"}),
-		bytes: reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "body_bytes_total",
+		bodyBytes: reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "body_bytes_total",
 			Help: "Body bytes by tenant and direction."}, []string{"tenant", "direction"}),
 		authRateLimited:    counter("auth_rate_limited_total", "Requests with an invalid credential that got status 429."),
 		connectionsRefused: counter("connections_refused_total", "Connections closed by a listener limit before authentication."),
@@ -68,7 +68,7 @@ func newMetrics(to prometheus.Registerer) *metrics {
 		registry:           reg,
 	}
 	for r := range numResults {
-		m.unauthenticated[r] = m.requests.WithLabelValues("", r.String())
+		m.unauthenticatedRequests[r] = m.requests.WithLabelValues("", r.String())
 	}
 	reg.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "worker_connections",
 		Help: "Open connections to workers."}, func() float64 { return float64(m.workerConns.Load()) })
@@ -76,7 +76,7 @@ func newMetrics(to prometheus.Registerer) *metrics {
 }
 
 func (m *metrics) forTenant(id bulkhead.TenantID) *tenantMetrics {
-	t := &tenantMetrics{bytesIn: m.bytes.WithLabelValues(string(id), "in"), bytesOut: m.bytes.WithLabelValues(string(id), "out")}
+	t := &tenantMetrics{bytesIn: m.bodyBytes.WithLabelValues(string(id), "in"), bytesOut: m.bodyBytes.WithLabelValues(string(id), "out")}
 	for r := range numResults {
 		t.requests[r] = m.requests.WithLabelValues(string(id), r.String())
 	}

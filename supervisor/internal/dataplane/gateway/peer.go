@@ -11,24 +11,24 @@ import (
 // request is authenticated, then that of the tenant of its latest authenticated request. It
 // is safe for concurrent use, because an HTTP/2 connection has many requests at once.
 type connTracker struct {
-	ipLimiter *ipLimiter
-	source    *sourceCounters
-	addr      netip.Addr // client's address, unmapped and without a zone; zero if it has none
+	ipLimiter          *ipLimiter
+	sourceAddrCounters *sourceCounters
+	addr               netip.Addr // client's address, unmapped and without a zone; zero if it has none
 
-	mu           sync.Mutex
-	tenant       *tenant // nil until a request is authenticated
-	closed       bool
-	streamResets int       // number of HTTP/2 streams that the client reset before a response
-	windowStart  time.Time // start of the streamResetWindow that streamResets counts
+	mu               sync.Mutex
+	tenant           *tenant // nil until a request is authenticated
+	closed           bool
+	streamResets     int       // number of HTTP/2 streams that the client reset before a response
+	resetWindowStart time.Time // start of the streamResetWindow that streamResets counts
 }
 
-// streamResetWindow and maxResetsPerAllowedStream limit rapid resets of HTTP/2 streams. Within
-// streamResetWindow, a client may reset maxResetsPerAllowedStream times as many streams as a connection
+// streamResetWindow and streamResetLimitFactor limit rapid resets of HTTP/2 streams. Within
+// streamResetWindow, a client may reset streamResetLimitFactor times as many streams as a connection
 // may have at once. net/http alone does not limit resets as long as each stream is
 // handled quickly.
 const (
-	streamResetWindow         = 10 * time.Second
-	maxResetsPerAllowedStream = 4
+	streamResetWindow      = 10 * time.Second
+	streamResetLimitFactor = 4
 )
 
 // recordReset counts a stream that the client reset. It reports whether the connection must
@@ -36,11 +36,11 @@ const (
 func (p *connTracker) recordReset(streams int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now := time.Now(); now.Sub(p.windowStart) >= streamResetWindow {
-		p.windowStart, p.streamResets = now, 0
+	if now := time.Now(); now.Sub(p.resetWindowStart) >= streamResetWindow {
+		p.resetWindowStart, p.streamResets = now, 0
 	}
 	p.streamResets++
-	return p.streamResets > maxResetsPerAllowedStream*streams
+	return p.streamResets > streamResetLimitFactor*streams
 }
 
 // assignTenant counts the connection for t instead of its previous tenant. It returns false if t
@@ -55,7 +55,7 @@ func (p *connTracker) assignTenant(t *tenant) bool {
 		return false
 	}
 	if p.tenant == nil {
-		p.ipLimiter.markAuthenticated(p.source)
+		p.ipLimiter.markAuthenticated(p.sourceAddrCounters)
 	} else {
 		p.tenant.connections.Add(-1)
 	}
@@ -71,7 +71,7 @@ func (p *connTracker) release() {
 		return
 	}
 	p.closed = true
-	p.ipLimiter.removeConn(p.source, p.tenant != nil)
+	p.ipLimiter.removeConn(p.sourceAddrCounters, p.tenant != nil)
 	if p.tenant != nil {
 		p.tenant.connections.Add(-1)
 	}
@@ -81,10 +81,10 @@ func (p *connTracker) release() {
 // connection counters.
 type countedConn struct {
 	net.Conn
-	peer *connTracker
+	tracker *connTracker
 }
 
 func (c *countedConn) Close() error {
-	c.peer.release()
+	c.tracker.release()
 	return c.Conn.Close()
 }

@@ -14,7 +14,7 @@ var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
 
 // The client is the last address that is not a trusted proxy. The header is ignored unless a
 // trusted proxy sends it.
-func TestClientAddrHonorsOnlyTrustedProxies(t *testing.T) {
+func TestXForwardedForIsHonoredOnlyFromTrustedProxies(t *testing.T) {
 	t.Parallel()
 	hops := append([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, loopback...)
 	for lines, want := range map[string]string{

@@ -28,7 +28,7 @@ type workersFunc func(AcquireRequest) (Worker, error)
 
 func (f workersFunc) Acquire(_ context.Context, c AcquireRequest) (Worker, error) { return f(c) }
 
-func TestRemoteConnectionsAreNotReused(t *testing.T) {
+func TestConnectionsToWorkersOnOtherNodesAreNotReused(t *testing.T) {
 	var calls atomic.Int64
 	var r *testGateway
 	r = newTestGateway(t, func(c *Config) {
@@ -82,12 +82,12 @@ func TestFailedWriteToRemoteWorkerCountsAsPossiblyExecuted(t *testing.T) {
 		})
 	})
 	res, body := r.roundTrip(t, post("/v1/completions", "{}"))
-	if res.StatusCode != 502 || !strings.Contains(body, "upstream_outcome_unknown") || calls.Load() != maxTries {
+	if res.StatusCode != 502 || !strings.Contains(body, "upstream_outcome_unknown") || calls.Load() != maxWorkerAttempts {
 		t.Errorf("%d %s after %d calls", res.StatusCode, body, calls.Load())
 	}
 }
 
-func TestRelayedRequestsShareInFlightLimit(t *testing.T) {
+func TestRequestsFromOtherNodesCountAgainstTenantInFlightLimit(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) { c.TenantLimits.InFlight = 2 })
 	entered, release := make(chan struct{}, 1), make(chan struct{})
 	r.workers.start("acme", blockingWorker(entered, release))
@@ -120,7 +120,7 @@ func TestRelayedRequestsShareInFlightLimit(t *testing.T) {
 	}
 }
 
-func TestRemoteLimitErrorReachesClientAs429(t *testing.T) {
+func TestLimitExceededOnAnotherNodeReachesClientAs429(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) {
 		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) { return nil, errTooManyInFlight })
 	})

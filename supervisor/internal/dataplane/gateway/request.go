@@ -34,23 +34,23 @@ func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 	}
 	b = append(b, method...)
 	b = append(b, ' ')
-	b = append(b, (&url.URL{Path: x.path}).EscapedPath()...)
+	b = append(b, (&url.URL{Path: x.workerPath}).EscapedPath()...)
 	if req := x.r.URL.RawQuery; req != "" {
 		b = append(b, '?')
 		b = append(b, req...)
 	}
 	b = append(b, " HTTP/1.1\r\nHost: worker\r\n"...)
 	h := x.requestMeta()
-	b = appendField(b, control.HeaderRequest, h.HeaderValue())
+	b = appendHeaderField(b, control.HeaderRequest, h.HeaderValue())
 	if h.Client.IsValid() {
-		b = appendField(b, control.HeaderClient, h.Client.String())
+		b = appendHeaderField(b, control.HeaderClient, h.Client.String())
 	}
 	if x.traceparent != "" {
-		b = appendField(b, control.HeaderTrace, x.traceparent)
+		b = appendHeaderField(b, control.HeaderTrace, x.traceparent)
 	}
 	for _, name := range forwardedHeaders {
 		for _, v := range x.r.Header[name] {
-			b = appendField(b, name, v)
+			b = appendHeaderField(b, name, v)
 		}
 	}
 	for _, name := range [...]string{control.HeaderFeature, control.HeaderUser} {
@@ -62,7 +62,7 @@ func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 		if len(lines) > 1 || !ok {
 			return nil, errInvalidTag
 		}
-		b = appendField(b, name, tag)
+		b = appendHeaderField(b, name, tag)
 	}
 	if len(b) > maxForwardedHeaderBytes {
 		return nil, errHeadersTooLarge
@@ -96,16 +96,16 @@ func (x *exchange) requestMeta() control.RequestMeta {
 	return control.RequestMeta{Request: x.id, Key: x.identity.Key, Rev: x.identity.Rev, User: x.identity.User, Client: x.clientAddr}
 }
 
-func appendField(b []byte, name, value string) []byte {
+func appendHeaderField(b []byte, name, value string) []byte {
 	b = append(b, name...)
 	b = append(b, ": "...)
 	b = append(b, value...)
 	return append(b, "\r\n"...)
 }
 
-// appendFraming appends the Content-Length or Transfer-Encoding header and the empty line that ends the headers.
+// appendBodyFramingHeader appends the Content-Length or Transfer-Encoding header and the empty line that ends the headers.
 // length is the body's length in bytes; a negative length means a chunked body.
-func appendFraming(b []byte, length int64) []byte {
+func appendBodyFramingHeader(b []byte, length int64) []byte {
 	if length < 0 {
 		return append(b, "Transfer-Encoding: chunked\r\n\r\n"...)
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// maxTries is the maximum number of times a request is sent to a worker. The request itself may
+// maxWorkerAttempts is the maximum number of times a request is sent to a worker. The request itself may
 // be the cause of the worker's crash, so its body is sent only twice. The third try sends only
 // the headers, to learn the outcome of the earlier tries.
-const maxTries = 3
+const maxWorkerAttempts = 3
 
 // prepareResend prepares out for another worker after the connection failed with err before a response
 // arrived. It reports whether the request may be sent again. The next worker checks the tenant's durable
@@ -20,7 +20,7 @@ const maxTries = 3
 // the body is no longer buffered, the worker only reports the outcome of the earlier try.
 func (x *exchange) prepareResend(out *workerRequest, err error) bool {
 	out.lostConnCount++
-	if out.lostConnCount == maxTries || errors.Is(err, os.ErrDeadlineExceeded) {
+	if out.lostConnCount == maxWorkerAttempts || errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
 	if out.failedWorkerEpoch == 0 { // Give the remote node time to notice that its worker has died.
@@ -32,13 +32,13 @@ func (x *exchange) prepareResend(out *workerRequest, err error) bool {
 	if x.clientGone() {
 		return false
 	}
-	if out.buffersReleased || out.lostConnCount == maxTries-1 {
+	if out.buffersReleased || out.lostConnCount == maxWorkerAttempts-1 {
 		x.releaseRequestBuffers(out)
 		b, rejection := x.appendHeaders(nil)
 		if rejection != nil {
 			return false
 		}
-		out.headersAndBodyStart, out.hasMoreBody = appendFraming(b, 0), false
+		out.headersAndBodyStart, out.hasMoreBody = appendBodyFramingHeader(b, 0), false
 	}
 	// Mark the request as resent by renaming its metadata header in place. Both names have the
 	// same length, and client headers with these names are never forwarded.
@@ -65,14 +65,14 @@ func (x *exchange) bufferForResend(out *workerRequest, piece []byte) {
 		x.releaseRequestBuffers(out)
 		return
 	}
-	x.reservedBytes += n
+	x.reservedBufferBytes += n
 	out.sentBody = append(out.sentBody, piece...)
 }
 
 // releaseRequestBuffers releases the buffers of out. Afterwards its body cannot be sent again.
 func (x *exchange) releaseRequestBuffers(out *workerRequest) {
-	x.tenant.bufferedBytes.Add(smallBufferBytes - x.reservedBytes)
-	x.reservedBytes = smallBufferBytes // One small buffer stays reserved for the response.
+	x.tenant.bufferedBytes.Add(smallBufferBytes - x.reservedBufferBytes)
+	x.reservedBufferBytes = smallBufferBytes // One small buffer stays reserved for the response.
 	x.g.buffers.put(out.buf)
 	out.buf = nil
 	out.headersAndBodyStart, out.sentBody = nil, nil

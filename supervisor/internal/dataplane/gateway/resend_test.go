@@ -90,9 +90,9 @@ func TestClientGets502IfWorkerDiesAndNoOtherIsAvailable(t *testing.T) {
 }
 
 // The request crashes every worker that reads it. The third try therefore has no body.
-func TestRequestBodyIsSentAtMostTwice(t *testing.T) {
+func TestBodyOfRequestThatCrashesWorkersIsSentAtMostTwice(t *testing.T) {
 	r := newTestGateway(t, nil)
-	seen := make(chan int64, maxTries+1)
+	seen := make(chan int64, maxWorkerAttempts+1)
 	r.workers.startRaw("acme", func(_ net.Conn, b *bufio.Reader) {
 		if req, err := http.ReadRequest(b); err == nil {
 			n, _ := io.Copy(io.Discard, req.Body)

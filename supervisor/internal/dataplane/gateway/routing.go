@@ -31,14 +31,14 @@ func cleanPath(raw string) (path string, firstEscape int, err *bulkhead.Error) {
 	path, unescapeErr := url.PathUnescape(raw)
 	isForbidden := func(r rune) bool { return r == '\\' || r == utf8.RuneError || !unicode.IsPrint(r) }
 	if unescapeErr != nil || strings.ContainsFunc(path, isForbidden) {
-		return raw, firstEscape, errInvalidID
+		return raw, firstEscape, errInvalidPathCharacters
 	}
 	for rest := path[1:]; rest != ""; {
 		var segment string
 		segment, rest, _ = strings.Cut(rest, "/")
 		segment, _, _ = strings.Cut(segment, ";") // Some servers treat the rest as path parameters.
 		if segment == "" || segment == "." || segment == ".." {
-			return raw, firstEscape, errInvalidID
+			return raw, firstEscape, errInvalidPathCharacters
 		}
 	}
 	return path, firstEscape, nil

@@ -18,9 +18,9 @@ type bodyWriter struct {
 	isEventStream bool
 	errorWriter   sse.ErrorWriter
 
-	partialLine []byte  // the start of an event stream line that is held back until its end arrives
-	lastBytes   [2]byte // last bytes written
-	midLine     bool    // a line longer than maxPartialLineBytes was written in part
+	partialLine         []byte  // the start of an event stream line that is held back until its end arrives
+	lastBytes           [2]byte // last bytes written
+	wroteIncompleteLine bool    // a line longer than maxPartialLineBytes was written in part
 }
 
 func (b *bodyWriter) write(p []byte) {
@@ -35,12 +35,12 @@ func (b *bodyWriter) write(p []byte) {
 			b.partialLine = b.partialLine[:0]
 		}
 		b.writeRaw(p[:i])
-		b.midLine = false
+		b.wroteIncompleteLine = false
 	}
 	b.partialLine = append(b.partialLine, p[i:]...)
 	if len(b.partialLine) > maxPartialLineBytes {
 		b.writeRaw(b.partialLine)
-		b.partialLine, b.midLine = nil, true
+		b.partialLine, b.wroteIncompleteLine = nil, true
 	}
 }
 
@@ -85,7 +85,7 @@ func (b *bodyWriter) end() {
 // fail ends an event stream with the error event of e and without [DONE]. It returns
 // false if an unfinished line was written, since no event can follow then.
 func (b *bodyWriter) fail(e *bulkhead.Error) bool {
-	if b.midLine {
+	if b.wroteIncompleteLine {
 		return false
 	}
 	var event []byte

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-func TestEventsAreForwardedWithoutBuffering(t *testing.T) {
+func TestServerSentEventsAreForwardedWithoutBuffering(t *testing.T) {
 	r := newTestGateway(t, nil)
 	next := make(chan struct{})
 	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) {
@@ -185,7 +185,7 @@ func TestMalformedWorkerResponseBecomes502(t *testing.T) {
 			if res.StatusCode != 502 || !strings.Contains(body, "upstream_outcome_unknown") || res.Header.Get("X-Evil") != "" {
 				t.Errorf("%d %v %s", res.StatusCode, res.Header, body)
 			}
-			checkIDs(t, res, body)
+			checkResponseHasRequestID(t, res, body)
 		})
 	}
 }

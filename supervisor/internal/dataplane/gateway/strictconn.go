@@ -31,7 +31,7 @@ const minDirectReadBytes = 512
 // from other goroutines.
 type strictConn struct {
 	net.Conn
-	peer          *connTracker
+	tracker       *connTracker
 	pool          *bufferPool
 	headerTimeout time.Duration
 

@@ -13,7 +13,7 @@ const authHeader = "Authorization: Bearer " + acmeKey + "\r\n"
 
 // HTTP parsers disagree on these requests. Neither they nor any later request on the same
 // connection may reach the worker.
-func TestAmbiguousHeadersAreRejected(t *testing.T) {
+func TestHeadersThatEnableRequestSmugglingAreRejected(t *testing.T) {
 	r := newTestGateway(t, nil)
 	var calls atomic.Int64
 	r.workers.start("acme", func(w http.ResponseWriter, req *http.Request) { calls.Add(1); echo(w, req) })
@@ -80,7 +80,7 @@ func TestAmbiguousHeadersAreRejected(t *testing.T) {
 				if res.StatusCode != want || !strings.Contains(body, `"code":"`+row.code+`"`) || !res.Close {
 					t.Errorf("%d close=%v %s, want %d %s", res.StatusCode, res.Close, body, want, row.code)
 				}
-				checkIDs(t, res, body)
+				checkResponseHasRequestID(t, res, body)
 				w.expectClosed()
 				if n := calls.Load() - before; n != int64(lead) {
 					t.Errorf("worker was called %d times, want %d", n, lead)
@@ -90,7 +90,7 @@ func TestAmbiguousHeadersAreRejected(t *testing.T) {
 	}
 }
 
-func checkIDs(t *testing.T, res *http.Response, body string) {
+func checkResponseHasRequestID(t *testing.T, res *http.Response, body string) {
 	t.Helper()
 	id := res.Header.Get("X-Request-Id")
 	if !strings.HasPrefix(id, "req_") || res.Header.Get("Request-Id") != id {
@@ -129,7 +129,7 @@ func TestAmbiguousChunkFramingIsRejected(t *testing.T) {
 			if res.StatusCode != 400 || !strings.Contains(body, "ambiguous_request") || !res.Close {
 				t.Errorf("%d close=%v %s", res.StatusCode, res.Close, body)
 			}
-			checkIDs(t, res, body)
+			checkResponseHasRequestID(t, res, body)
 			w.expectClosed()
 		})
 	}
@@ -273,7 +273,7 @@ func TestPathsAreNormalizedAndRouted(t *testing.T) {
 				t.Error("405 without Allow")
 			}
 			if row.method != "HEAD" {
-				checkIDs(t, res, got)
+				checkResponseHasRequestID(t, res, got)
 			}
 		})
 	}

@@ -11,10 +11,10 @@ import (
 // tenant holds the gateway's state for one tenant: the counters for its limits and the idle
 // connections to its worker. Tenants share no counters and no connections.
 type tenant struct {
-	id      bulkhead.TenantID
-	limits  *TenantLimits
-	metrics *tenantMetrics
-	pool    workerConnPool
+	id          bulkhead.TenantID
+	limits      *TenantLimits
+	metrics     *tenantMetrics
+	workerConns workerConnPool
 
 	admission         admissionQueue
 	connections       atomic.Int64
@@ -93,8 +93,8 @@ func (g *Gateway) tenantOf(id bulkhead.TenantID) *tenant {
 		return t.(*tenant)
 	}
 	t := &tenant{id: id, limits: &g.cfg.TenantLimits, metrics: g.metrics.forTenant(id)}
-	t.admission.slotLimit = func() int { return g.contention.slotsPerTenant(&g.cfg.TenantLimits) }
-	t.pool.openConns = g.metrics.workerConns
+	t.admission.slotLimit = func() int { return g.tenantContention.concurrencyLimitPerTenant(&g.cfg.TenantLimits) }
+	t.workerConns.openConns = g.metrics.workerConns
 	got, loaded := g.tenants.LoadOrStore(id, t)
 	if !loaded {
 		g.metrics.registerGauges(t)

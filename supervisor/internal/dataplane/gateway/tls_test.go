@@ -62,7 +62,7 @@ func TestBodiesAreForwardedOverHTTP1AndHTTP2(t *testing.T) {
 					if err != nil || res.StatusCode != 200 || res.ProtoMajor != proto || !strings.HasSuffix(string(got), "\n\n"+want) {
 						t.Fatalf("HTTP/%d, size %d: %s %d bytes %v", proto, size, res.Status, len(got), err)
 					}
-					checkIDs(t, res, "")
+					checkResponseHasRequestID(t, res, "")
 				}
 			}
 		}
@@ -74,7 +74,7 @@ func TestBodiesAreForwardedOverHTTP1AndHTTP2(t *testing.T) {
 	})
 }
 
-func TestAmbiguousRequestIsRejectedOverTLS(t *testing.T) {
+func TestRequestSmugglingAttemptIsRejectedOverTLS(t *testing.T) {
 	r, client := newTLSGateway(t, nil)
 	client.NextProtos = []string{"http/1.1"}
 	c, err := tls.Dial("tcp", r.addr, client)

@@ -19,14 +19,14 @@ import (
 type fakeTokens struct {
 	mu              sync.Mutex
 	identityByToken map[string]Identity
-	calls           []string
+	receivedTokens  []string
 	err             error // error for unknown tokens
 }
 
 func (p *fakeTokens) Authenticate(_ context.Context, token string) (Identity, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.calls = append(p.calls, token)
+	p.receivedTokens = append(p.receivedTokens, token)
 	g, ok := p.identityByToken[token]
 	if !ok {
 		return Identity{}, p.err
@@ -159,8 +159,8 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 			asked++
 		}
 		p.mu.Lock()
-		if len(p.calls) != asked {
-			t.Errorf("%s: asked for %d tokens, want %d", row.name, len(p.calls), asked)
+		if len(p.receivedTokens) != asked {
+			t.Errorf("%s: asked for %d tokens, want %d", row.name, len(p.receivedTokens), asked)
 		}
 		p.mu.Unlock()
 		want := 0
@@ -193,7 +193,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	}
 }
 
-func TestStaleKeyTableReturns503ForUserOfSuspendedTenant(t *testing.T) {
+func TestNodeWithOutdatedTenantDataReturns503ForUserOfSuspendedTenant(t *testing.T) {
 	r, p, _ := newTokenGateway(t)
 	r.workers.start("acme", echo)
 	r.keys.stale.Store(true)
@@ -242,7 +242,7 @@ func TestJWTIsRejectedAsUnknownAPIKeyWithoutIdentityProvider(t *testing.T) {
 
 // An API key that is restricted to certain IP ranges is rejected from other addresses, even if the client forges a
 // header such as X-Forwarded-For.
-func TestKeyIsRejectedOutsideItsSourceRanges(t *testing.T) {
+func TestAPIKeyIsRejectedFromOutsideItsAllowedIPRanges(t *testing.T) {
 	refused := new(authFailures)
 	r := newTestGateway(t, func(c *Config) { c.OnAuthFailure = refused.add })
 	r.workers.start("acme", echo)
@@ -281,7 +281,7 @@ func TestKeyIsRejectedOutsideItsSourceRanges(t *testing.T) {
 }
 
 // OnAuthFailure is called for every rejected credential, including those that get 429 instead of 401.
-func TestEveryAuthFailureIsReported(t *testing.T) {
+func TestAuthFailureCallbackIsCalledForEveryRejectedCredential(t *testing.T) {
 	refused := new(authFailures)
 	r := newTestGateway(t, func(c *Config) { c.OnAuthFailure, c.ListenerLimits.FailuresPerMin = refused.add, 1 })
 	r.workers.start("acme", echo)

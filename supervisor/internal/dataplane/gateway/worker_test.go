@@ -25,7 +25,7 @@ func TestUnreachableWorkerReturns503(t *testing.T) {
 		if res.StatusCode != status || !strings.Contains(body, code) || missingRetryAfter {
 			t.Errorf("%s: %d %s", name, res.StatusCode, body)
 		}
-		checkIDs(t, res, body)
+		checkResponseHasRequestID(t, res, body)
 	}
 	check("no worker", 503, "worker_unavailable")
 	w := r.workers.start("acme", echo)
@@ -41,7 +41,7 @@ func TestUnreachableWorkerReturns503(t *testing.T) {
 
 // The worker has closed an idle connection. No byte was accepted on it, so the request is sent on
 // a new connection.
-func TestStaleConnectionIsReplaced(t *testing.T) {
+func TestPooledConnectionClosedByWorkerIsReplacedWithNewOne(t *testing.T) {
 	r := newTestGateway(t, nil)
 	var seen atomic.Int64
 	r.workers.startRaw("acme", func(c net.Conn, b *bufio.Reader) {
@@ -68,15 +68,15 @@ func TestStaleConnectionIsReplaced(t *testing.T) {
 }
 
 func idleConnsAreClosed(t *tenant) bool {
-	t.pool.mu.Lock()
-	defer t.pool.mu.Unlock()
-	for _, l := range t.pool.idle {
+	t.workerConns.mu.Lock()
+	defer t.workerConns.mu.Unlock()
+	for _, l := range t.workerConns.idle {
 		l.SetReadDeadline(time.Now().Add(time.Millisecond))
 		if _, err := l.Read(make([]byte, 1)); !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 			return false
 		}
 	}
-	return len(t.pool.idle) > 0
+	return len(t.workerConns.idle) > 0
 }
 
 func TestWorkerLookupErrorsAreMappedToClientErrors(t *testing.T) {
@@ -91,7 +91,7 @@ func TestWorkerLookupErrorsAreMappedToClientErrors(t *testing.T) {
 		"wrong kind":  {&bulkhead.Error{Kind: bulkhead.Unauthenticated, Code: "x", Message: "y"}, 503, "worker_unavailable"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newTestGateway(t, func(c *Config) { c.Workers = acquireFunc(func() error { return row.err }) })
+			r := newTestGateway(t, func(c *Config) { c.Workers = failingWorkersFunc(func() error { return row.err }) })
 			res, body := r.roundTrip(t, post("/v1/completions", "{}"))
 			if res.StatusCode != row.status || !strings.Contains(body, row.code) || strings.Contains(body, "secret") {
 				t.Errorf("%d %s", res.StatusCode, body)
@@ -100,9 +100,9 @@ func TestWorkerLookupErrorsAreMappedToClientErrors(t *testing.T) {
 	}
 }
 
-type acquireFunc func() error
+type failingWorkersFunc func() error
 
-func (f acquireFunc) Acquire(context.Context, AcquireRequest) (Worker, error) { return nil, f() }
+func (f failingWorkersFunc) Acquire(context.Context, AcquireRequest) (Worker, error) { return nil, f() }
 
 // The request to the worker is canceled when the client disconnects, in whichever phase of the request that happens.
 func TestClientDisconnectCancelsWorkerRequest(t *testing.T) {

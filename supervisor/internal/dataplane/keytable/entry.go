@@ -74,9 +74,9 @@ type TenantRoute struct {
 
 // tenantStatus is an immutable snapshot of a tenant's record in the cluster state.
 type tenantStatus struct {
-	rev       uint64
-	suspended bool // client requests are rejected; admin queries still work while the tenant's data is being erased
-	placement Placement
+	configRevision uint64
+	suspended      bool // client requests are rejected; admin queries still work while the tenant's data is being erased
+	placement      Placement
 }
 
 // Placement describes on which node a tenant is served.
@@ -102,7 +102,7 @@ func (p *Placement) equal(o *Placement) bool {
 func (r *TenantRoute) Suspended() bool { return r.status.Load().suspended }
 
 // Rev returns the Raft index of the last change to the tenant's configuration.
-func (r *TenantRoute) Rev() uint64 { return r.status.Load().rev }
+func (r *TenantRoute) Rev() uint64 { return r.status.Load().configRevision }
 
 // Placement returns a consistent snapshot of where the tenant's worker runs.
 func (r *TenantRoute) Placement() Placement { return r.status.Load().placement }

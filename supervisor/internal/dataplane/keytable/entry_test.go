@@ -10,10 +10,10 @@ import (
 
 // A tenant that is being erased rejects requests but stays assigned to its node, because its worker must
 // export its data.
-func TestTenantIsSuspendedDuringErasure(t *testing.T) {
+func TestTenantIsSuspendedWhileItsDataIsBeingErased(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.apply(tenantObjects("acme"))
-	m.apply(tenantObjects("globex"))
+	m.apply(applyTenantCommand("acme"))
+	m.apply(applyTenantCommand("globex"))
 	m.apply(createKey("acme", "k1"))
 	table.Sync(m.st)
 	m.apply(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "left", By: "admin@x.example"})
@@ -41,7 +41,7 @@ func TestTenantIsSuspendedDuringErasure(t *testing.T) {
 
 func TestEntryHasAllowedClientIPRangesOfItsAPIKey(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.apply(tenantObjects("acme"))
+	m.apply(applyTenantCommand("acme"))
 	k := createKey("acme", "k1")
 	k.Key.Sources = []string{"10.1.0.0/16", "2001:db8::/32"}
 	m.apply(k)
@@ -56,7 +56,7 @@ func TestEntryHasAllowedClientIPRangesOfItsAPIKey(t *testing.T) {
 	}
 }
 
-func TestInvalidSourceRangeMatchesNoAddress(t *testing.T) {
+func TestInvalidAllowedIPRangeOfAPIKeyMatchesNoAddress(t *testing.T) {
 	got := parsePrefixes([]string{"10.0.0.1", "", "all"})
 	if len(got) != 3 {
 		t.Fatalf("sources %v", got)

@@ -11,9 +11,9 @@ import (
 // during the erasure must still drop the keys.
 func TestAPIKeysOfErasedTenantAreRemovedFromTable(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.apply(tenantObjects("acme"))
+	m.apply(applyTenantCommand("acme"))
 	m.apply(createKey("acme", "k1"))
-	m.apply(tenantObjects("globex"))
+	m.apply(applyTenantCommand("globex"))
 	m.apply(createKey("globex", "g1"))
 	table.Sync(m.st)
 	m.apply(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team left", By: "admin"})

@@ -12,7 +12,7 @@ import (
 
 // Table maps the hashes of API keys to entries. It is safe for concurrent use.
 type Table struct {
-	slots atomic.Pointer[slotArray]
+	hashTable atomic.Pointer[keyHashTable]
 
 	mu        sync.Mutex  // held by Sync; readers never take it
 	view      *state.View // state that the table mirrors; nil before the first Sync
@@ -20,42 +20,42 @@ type Table struct {
 	// Status and node of each tenant; the map is copied on write.
 	tenants atomic.Pointer[map[bulkhead.TenantID]*TenantRoute]
 
-	raftIndex atomic.Uint64 // Raft index of the mirrored state
-	changes   broadcaster
+	raftIndex         atomic.Uint64 // Raft index of the mirrored state
+	changeBroadcaster broadcaster
 }
 
-// slotArray is an open-addressing hash table with linear probing that is at most half full. Probing
+// keyHashTable is an open-addressing hash table with linear probing that is at most half full. Probing
 // starts at the first 8 bytes of the key's SHA-256, which need no further hashing. Entries are
 // replaced but never removed, so a concurrent reader never finds a gap in a probe sequence.
-type slotArray struct {
+type keyHashTable struct {
 	indexMask uint64
 	entries   []atomic.Pointer[Entry]
 }
 
-const minSlots = 1 << 10
+const minHashTableSlots = 1 << 10
 
 // NewTable returns an empty table.
 func NewTable() *Table {
 	t := new(Table)
-	t.slots.Store(newSlots(0))
+	t.hashTable.Store(newKeyHashTable(0))
 	t.tenants.Store(&map[bulkhead.TenantID]*TenantRoute{})
 	return t
 }
 
-// newSlots returns an empty hash table for n keys, with room for their number to double before it is more than
+// newKeyHashTable returns an empty hash table for n keys, with room for their number to double before it is more than
 // half full.
-func newSlots(n int) *slotArray {
-	size := minSlots
+func newKeyHashTable(n int) *keyHashTable {
+	size := minHashTableSlots
 	for size < 4*n {
 		size *= 2
 	}
-	return &slotArray{uint64(size - 1), make([]atomic.Pointer[Entry], size)}
+	return &keyHashTable{uint64(size - 1), make([]atomic.Pointer[Entry], size)}
 }
 
 // Lookup returns the entry of the key with this SHA-256, nil if there is none.
 // It does not allocate and never waits.
 func (t *Table) Lookup(hash *[32]byte) *Entry {
-	s := t.slots.Load()
+	s := t.hashTable.Load()
 	for i := probeStart(hash); ; i++ {
 		e := s.entries[i&s.indexMask].Load()
 		if e == nil || e.hash == *hash {
@@ -79,7 +79,7 @@ func probeStart(hash *[32]byte) uint64 { return binary.LittleEndian.Uint64(hash[
 
 // put stores or replaces an entry and reports whether it is new. There must be
 // a free slot.
-func (s *slotArray) put(e *Entry) bool {
+func (s *keyHashTable) put(e *Entry) bool {
 	for i := probeStart(&e.hash); ; i++ {
 		at := &s.entries[i&s.indexMask]
 		old := at.Load()
@@ -105,7 +105,7 @@ func (t *Table) Sync(st *state.State) {
 	}
 	t.view = v
 	t.raftIndex.Store(v.Index())
-	t.changes.notifyAll()
+	t.changeBroadcaster.notifyAll()
 }
 
 // applyChanges updates the table incrementally from the last mirrored state to v. It returns
@@ -147,16 +147,16 @@ func (t *Table) applyChange(v *state.View, keys []bulkhead.KeyID, tenants []bulk
 
 // add inserts or replaces an entry. It first grows the table if it would become more than half full.
 func (t *Table) add(e *Entry) {
-	s := t.slots.Load()
+	s := t.hashTable.Load()
 	if 2*(t.usedSlots+1) > len(s.entries) {
-		grown := newSlots(t.usedSlots + 1)
+		grown := newKeyHashTable(t.usedSlots + 1)
 		for i := range s.entries {
 			if old := s.entries[i].Load(); old != nil {
 				grown.put(old)
 			}
 		}
 		s = grown
-		defer t.slots.Store(grown)
+		defer t.hashTable.Store(grown)
 	}
 	if s.put(e) {
 		t.usedSlots++
@@ -170,7 +170,7 @@ func (t *Table) rebuild(v *state.View) {
 		known = append(known, id)
 	}
 	t.setTenants(v, append(known, v.Tenants()...))
-	s, used := newSlots(v.KeyCount()), 0
+	s, used := newKeyHashTable(v.KeyCount()), 0
 	v.RangeKeys(func(k *command.Key) bool {
 		if len(k.Hash) > 0 && s.put(newEntry(k, t.route(v, k.Tenant))) {
 			used++
@@ -178,7 +178,7 @@ func (t *Table) rebuild(v *state.View) {
 		return true
 	})
 	t.usedSlots = used
-	t.slots.Store(s)
+	t.hashTable.Store(s)
 }
 
 // route returns the TenantRoute, which holds a tenant's status and node assignment, and creates it if
@@ -200,7 +200,7 @@ func (t *Table) setTenants(v *state.View, ids []bulkhead.TenantID) {
 	for _, id := range ids {
 		status := &tenantStatus{suspended: true, placement: Placement{Suspended: true}}
 		if tenant, ok := v.Tenant(id); ok {
-			status = &tenantStatus{rev: tenant.Rev, suspended: tenant.Suspended || tenant.Erasing, placement: Placement{
+			status = &tenantStatus{configRevision: tenant.Rev, suspended: tenant.Suspended || tenant.Erasing, placement: Placement{
 				Suspended: tenant.Suspended && !tenant.Erasing, Assigned: tenant.Assigned, Node: tenant.Node, Epoch: tenant.Epoch,
 			}}
 		}

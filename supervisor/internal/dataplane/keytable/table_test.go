@@ -41,7 +41,7 @@ func (m *testStateMachine) apply(cmd command.Command) {
 	}
 }
 
-func tenantObjects(name string) *command.Apply {
+func applyTenantCommand(name string) *command.Apply {
 	id := bulkhead.TenantID(name)
 	return &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name}, Spec: &manifest.Tenant{Owner: "o@x.example", CostCenter: "CC-1"}},
@@ -68,13 +68,13 @@ func (t *Table) find(id string) *Entry {
 	return t.Lookup(&h)
 }
 
-func TestSyncAppliesKeyAndTenantChanges(t *testing.T) {
+func TestSyncCopiesAPIKeyAndTenantChangesFromClusterState(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	table.Sync(m.st)
 	if table.find("k1") != nil || table.Len() != 0 {
 		t.Fatal("an empty table finds a key")
 	}
-	m.apply(tenantObjects("acme"))
+	m.apply(applyTenantCommand("acme"))
 	m.apply(createKey("acme", "k1"))
 	m.apply(createKey("acme", "k2"))
 	table.Sync(m.st)
@@ -116,12 +116,12 @@ func TestSyncAppliesKeyAndTenantChanges(t *testing.T) {
 	}
 }
 
-func TestDeletedTenantIsSuspended(t *testing.T) {
+func TestAPIKeyTableReportsDeletedTenantAsSuspended(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.apply(tenantObjects("acme"))
+	m.apply(applyTenantCommand("acme"))
 	m.apply(createKey("acme", "k1"))
 	m.apply(&command.RevokeKey{ID: "k1"})
-	apply := tenantObjects("acme")
+	apply := applyTenantCommand("acme")
 	del := &command.Apply{}
 	for _, o := range apply.Upsert {
 		del.Delete = append(del.Delete, o.Ref)
@@ -142,8 +142,8 @@ func TestIncrementalSyncMatchesFullRebuild(t *testing.T) {
 	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 7))
 		m, table := newMachine(t), NewTable()
-		m.apply(tenantObjects("acme"))
-		m.apply(tenantObjects("globex"))
+		m.apply(applyTenantCommand("acme"))
+		m.apply(applyTenantCommand("globex"))
 		n := 0
 		for range 1500 {
 			switch random.IntN(4) {
@@ -200,9 +200,9 @@ func TestLookupComparesTheWholeHash(t *testing.T) {
 	}
 }
 
-func TestTableIsRebuiltAfterStateRestore(t *testing.T) {
+func TestAPIKeyTableIsRebuiltAfterSnapshotRestore(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.apply(tenantObjects("acme"))
+	m.apply(applyTenantCommand("acme"))
 	m.apply(createKey("acme", "k1"))
 	for range 2 { // Bring the two state machines to the same Raft index.
 		m.apply(&command.SetSuspended{Tenant: "acme"})
@@ -210,7 +210,7 @@ func TestTableIsRebuiltAfterStateRestore(t *testing.T) {
 	table.Sync(m.st)
 	route := table.Tenant("acme")
 	other := newMachine(t) // the source of an unrelated snapshot
-	other.apply(tenantObjects("globex"))
+	other.apply(applyTenantCommand("globex"))
 	other.apply(createKey("globex", "k2"))
 	other.apply(&command.SetSuspended{Tenant: "globex", Suspended: true})
 	other.apply(&command.SetSuspended{Tenant: "globex", Suspended: false})
@@ -230,9 +230,9 @@ func TestTableIsRebuiltAfterStateRestore(t *testing.T) {
 	}
 }
 
-func TestLookupIsSafeDuringSync(t *testing.T) {
+func TestAPIKeyLookupIsSafeWhileTableIsBeingUpdated(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.apply(tenantObjects("acme"))
+	m.apply(applyTenantCommand("acme"))
 	m.apply(createKey("acme", "k0"))
 	table.Sync(m.st)
 	stop := make(chan struct{})
@@ -265,8 +265,8 @@ func newFilledTables(n int) (*Table, map[[32]byte]*Entry, [][32]byte) {
 	table, reference := NewTable(), make(map[[32]byte]*Entry, n)
 	hashes := make([][32]byte, n)
 	route := &TenantRoute{ID: "acme"}
-	route.status.Store(&tenantStatus{rev: 1})
-	table.slots.Store(newSlots(n))
+	route.status.Store(&tenantStatus{configRevision: 1})
+	table.hashTable.Store(newKeyHashTable(n))
 	var buf [8]byte
 	for i := range n {
 		binary.LittleEndian.PutUint64(buf[:], uint64(i))
@@ -353,9 +353,9 @@ func BenchmarkLookup1M(b *testing.B) {
 	b.Run("grow", func(b *testing.B) {
 		for b.Loop() {
 			b.StopTimer()
-			s := table.slots.Load()
+			s := table.hashTable.Load()
 			b.StartTimer()
-			grown := newSlots(len(s.entries) / 2)
+			grown := newKeyHashTable(len(s.entries) / 2)
 			for i := range s.entries {
 				if e := s.entries[i].Load(); e != nil {
 					grown.put(e)

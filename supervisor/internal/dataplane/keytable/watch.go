@@ -37,7 +37,7 @@ func (t *Table) Index() uint64 { return t.raftIndex.Load() }
 
 // Changed returns a channel that is closed at the next change of the table. To wait for a
 // condition without missing a change, call Changed before checking the condition.
-func (t *Table) Changed() <-chan struct{} { return t.changes.wait() }
+func (t *Table) Changed() <-chan struct{} { return t.changeBroadcaster.wait() }
 
 // Wait blocks until the table reflects the Raft log up to index. If ctx ends first, the error
 // wraps ctx's error.

@@ -23,8 +23,8 @@ func isClosed(c <-chan struct{}) bool {
 // no other change.
 func TestWatchersAreNotifiedWhenTenantNodeOrWorkerChanges(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.apply(tenantObjects("acme"))
-	m.apply(tenantObjects("globex"))
+	m.apply(applyTenantCommand("acme"))
+	m.apply(applyTenantCommand("globex"))
 	table.Sync(m.st)
 	if p := table.Tenant("acme").Placement(); p.Assigned != "" || p.Epoch != 0 || p.Suspended {
 		t.Errorf("place %+v", p)
@@ -68,7 +68,7 @@ func TestWatchersAreNotifiedWhenTenantNodeOrWorkerChanges(t *testing.T) {
 func TestWaitBlocksUntilTableReachesRaftIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, table := newMachine(t), NewTable()
-		m.apply(tenantObjects("acme"))
+		m.apply(applyTenantCommand("acme"))
 		table.Sync(m.st)
 		if err := table.Wait(t.Context(), m.raftIndex); err != nil || table.Index() != m.raftIndex {
 			t.Fatal(table.Index(), err)

@@ -13,10 +13,10 @@ import (
 
 // Errors that are sent to clients.
 var (
-	errUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
+	errTenantUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
 		Message: "The tenant is moving to another node or starting. Try again."}
-	errSuspended      = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
-	errTenantNotFound = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound,
+	errTenantSuspended = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
+	errTenantNotFound  = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound,
 		Message: "The tenant does not exist."}
 )
 
@@ -60,7 +60,7 @@ func (r *Router) acquire(ctx context.Context, req gateway.AcquireRequest, query 
 	}
 	now := time.Now()
 	l := workerLookup{
-		router: r, req: req, isQuery: query, route: route,
+		router: r, req: req, isAdminQuery: query, route: route,
 		deadline: now.Add(r.cfg.MoveTimeout), maxDeadline: now.Add(r.cfg.AcquireTimeout),
 	}
 	defer l.stopWaiting()
@@ -82,10 +82,10 @@ func (r *Router) acquire(ctx context.Context, req gateway.AcquireRequest, query 
 
 // workerLookup is the state of one request's search for its worker. It is not safe for concurrent use.
 type workerLookup struct {
-	router  *Router
-	req     gateway.AcquireRequest
-	isQuery bool
-	route   *keytable.TenantRoute
+	router       *Router
+	req          gateway.AcquireRequest
+	isAdminQuery bool
+	route        *keytable.TenantRoute
 
 	deadline    time.Time     // when to give up; extended while the tenant's node is starting the worker
 	maxDeadline time.Time     // limit for extensions of deadline
@@ -97,8 +97,8 @@ type workerLookup struct {
 // the tenant.
 func (l *workerLookup) tryAcquire(ctx context.Context, placement *keytable.Placement) (acquiredWorker, error) {
 	r := l.router
-	if isSuspended(l.route, placement, l.isQuery) {
-		return acquiredWorker{}, errSuspended
+	if isSuspended(l.route, placement, l.isAdminQuery) {
+		return acquiredWorker{}, errTenantSuspended
 	}
 	switch placement.Assigned {
 	case "":
@@ -112,7 +112,7 @@ func (l *workerLookup) tryAcquire(ctx context.Context, placement *keytable.Place
 		l.extendDeadline(l.deadline.Add(time.Since(began))) // The time spent starting the worker does not count.
 		return acquiredWorker{handle: handle}, err
 	}
-	s, err := r.openRemote(ctx, l, placement.Assigned)
+	s, err := r.openRemoteWorkerStream(ctx, l, placement.Assigned)
 	if err == nil {
 		r.metrics.outboundRequests.Inc()
 	}
@@ -160,9 +160,9 @@ func (r *Router) acquireLocal(ctx context.Context, route *keytable.TenantRoute, 
 	return nil, markRetryable(err)
 }
 
-// contextWhileAssigned returns a context that ends with ctx, or when the tenant is no longer
+// contextWhileTenantIsOnNode returns a context that ends with ctx, or when the tenant is no longer
 // assigned to node.
-func contextWhileAssigned(ctx context.Context, route *keytable.TenantRoute, node string) (context.Context, context.CancelFunc) {
+func contextWhileTenantIsOnNode(ctx context.Context, route *keytable.TenantRoute, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() { // The goroutine exits when the caller cancels ctx.
 		for placement := route.Placement(); placement.Assigned == node; placement = route.Placement() {

@@ -123,7 +123,7 @@ func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *waitAp
 
 	delay := time.NewTimer(delayBeforeAwaitingLeaseExpiry)
 	defer delay.Stop()
-	err := errNoConfirmation
+	err := errChangeNotConfirmed
 	select {
 	case <-confirmed:
 		return nil
@@ -147,7 +147,7 @@ func (r *Router) waitAppliedRemote(ctx context.Context, node string, req *waitAp
 	return nil
 }
 
-var errNoConfirmation = errors.New("no response")
+var errChangeNotConfirmed = errors.New("no response")
 
 func (r *Router) callRemoteWaitApplied(ctx context.Context, node string, req *waitAppliedRequest) error {
 	var out waitAppliedResponse

@@ -13,7 +13,7 @@ import (
 )
 
 // The worker is on another node, and the client disconnects in each phase of the request.
-func TestClientDisconnectCancelsRemoteRequest(t *testing.T) {
+func TestClientDisconnectCancelsRequestOnWorkerOfAnotherNode(t *testing.T) {
 	runOverTLSAndPlainNetworks(t, testClientDisconnect)
 }
 

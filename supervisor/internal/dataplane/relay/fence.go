@@ -20,7 +20,7 @@ func (r *Router) Run(ctx context.Context) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			r.closeAll()
+			r.closeAllStreams()
 			return
 		}
 		select {
@@ -59,7 +59,7 @@ func (r *Router) scheduleCloseIfStaleLocked(s *stream, epoch bulkhead.Epoch) {
 	})
 }
 
-func (r *Router) closeAll() {
+func (r *Router) closeAllStreams() {
 	r.mu.Lock()
 	var open []*stream
 	for _, streams := range r.streams {

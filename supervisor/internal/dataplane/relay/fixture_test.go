@@ -74,14 +74,14 @@ type node struct {
 func newCluster(tb testing.TB, network testNetwork, change func(*Config)) *cluster {
 	tb.Helper()
 	c := &cluster{tb: tb, network: network, st: state.New(), nodes: map[string]*node{}, epochs: map[bulkhead.TenantID]bulkhead.Epoch{}}
-	c.apply(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("key"), Node: member("n1")})
+	c.apply(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("key"), Node: nodeRecord("n1")})
 	for _, id := range []string{"n2", "n3"} {
 		hash := sha256.Sum256([]byte(id))
 		c.apply(&command.CreateJoinToken{ID: "t-" + id, Key: hash[:], ExpiresAt: clockStart.Add(time.Hour).UnixMilli()})
-		c.apply(&command.JoinNode{Token: "t-" + id, Node: member(id)})
+		c.apply(&command.JoinNode{Token: "t-" + id, Node: nodeRecord(id)})
 	}
 	for _, name := range []string{"acme", "globex"} {
-		c.apply(tenantObjects(name))
+		c.apply(applyTenantCommand(name))
 		c.createKey(name, keyOf(name))
 	}
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -94,11 +94,11 @@ func newCluster(tb testing.TB, network testNetwork, change func(*Config)) *clust
 
 var clockStart = time.UnixMilli(1_700_000_000_000)
 
-func member(id string) command.Node {
+func nodeRecord(id string) command.Node {
 	return command.Node{ID: id, Addr: "127.0.0.1:1", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
 }
 
-func tenantObjects(name string) *command.Apply {
+func applyTenantCommand(name string) *command.Apply {
 	id := bulkhead.TenantID(name)
 	return &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name}, Spec: &manifest.Tenant{Owner: "o@x.example", CostCenter: "CC-1"}},
@@ -165,8 +165,8 @@ func (c *cluster) assign(tenant, node string) {
 	}
 }
 
-// beginEpoch registers a new worker generation (epoch) for the tenant on node, as starting a worker does.
-func (c *cluster) beginEpoch(tenant bulkhead.TenantID, node string) (bulkhead.Epoch, error) {
+// registerNewWorker registers a new worker generation (epoch) for the tenant on node, as starting a worker does.
+func (c *cluster) registerNewWorker(tenant bulkhead.TenantID, node string) (bulkhead.Epoch, error) {
 	if err := c.propose(&command.BeginEpoch{Tenant: tenant, Node: node, PublicKey: make([]byte, 32)}); err != nil {
 		return 0, err
 	}
@@ -183,7 +183,7 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	n := &node{c: c, id: id, table: keytable.NewTable(), addr: l.Addr().String(), leaseExpired: make(chan struct{}), reg: prometheus.NewRegistry()}
 	n.table.Sync(c.st)
 	n.hasLease.Store(true)
-	n.workers = &fakeWorkers{node: n, serving: map[bulkhead.TenantID]*fakeWorker{}, handlers: map[bulkhead.TenantID]http.HandlerFunc{}}
+	n.workers = &fakeWorkers{node: n, runningWorkers: map[bulkhead.TenantID]*fakeWorker{}, handlers: map[bulkhead.TenantID]http.HandlerFunc{}}
 	placement := c.network.attach(id)
 	cfg := Config{
 		Node: id, Table: n.table, Workers: n.workers, Dialer: placement, Caller: placement, HoldsLease: n.hasLease.Load, Metrics: n.reg,
@@ -205,7 +205,7 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	if n.router, err = New(cfg); err != nil {
 		tb.Fatal(err)
 	}
-	n.gateway, err = gateway.New(gateway.Config{Listener: l, Keys: &tableKeys{n.table, &n.hasLease}, Tokens: fakeTokens{n}, Workers: n.router,
+	n.gateway, err = gateway.New(gateway.Config{Listener: l, Keys: &keyTableAdapter{n.table, &n.hasLease}, Tokens: fakeTokens{n}, Workers: n.router,
 		TenantLimits: gateway.TenantLimits{InFlight: 128, RejectionDelay: time.Millisecond}})
 	if err != nil {
 		tb.Fatal(err)
@@ -237,12 +237,12 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	return n
 }
 
-type tableKeys struct {
+type keyTableAdapter struct {
 	table *keytable.Table
 	ready *atomic.Bool
 }
 
-func (k *tableKeys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
+func (k *keyTableAdapter) Lookup(hash *[32]byte) (gateway.Identity, bool) {
 	e := k.table.Lookup(hash)
 	if e == nil {
 		return gateway.Identity{}, false
@@ -250,7 +250,7 @@ func (k *tableKeys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
 	return gateway.Identity{Tenant: e.Tenant, Key: e.KeyID, Rev: e.Rev(), Revoked: e.Revoked, TenantSuspended: e.TenantSuspended()}, true
 }
 
-func (k *tableKeys) Ready() bool { return k.ready.Load() }
+func (k *keyTableAdapter) Ready() bool { return k.ready.Load() }
 
 // client is a raw HTTP connection from a test client to a node's gateway.
 type client struct {

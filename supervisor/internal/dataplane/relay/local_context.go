@@ -17,9 +17,9 @@ type localAcquireContext struct {
 	route           *keytable.TenantRoute
 	node            string
 
-	once   sync.Once
-	active context.Context    // the context to which Done and Err delegate; set by start
-	cancel context.CancelFunc // cancels active; set by start
+	once     sync.Once
+	delegate context.Context    // the context to which Done and Err delegate; set by start
+	cancel   context.CancelFunc // cancels active; set by start
 }
 
 // start creates c.active, the real cancelable context to which Done and Err delegate.
@@ -28,8 +28,8 @@ func (c *localAcquireContext) start() {
 	if !c.deadline.IsZero() {
 		bounded, stopTimer = context.WithDeadline(bounded, c.deadline)
 	}
-	active, stopWatching := contextWhileAssigned(bounded, c.route, c.node)
-	c.active = active
+	active, stopWatching := contextWhileTenantIsOnNode(bounded, c.route, c.node)
+	c.delegate = active
 	c.cancel = func() {
 		stopWatching()
 		stopTimer()
@@ -39,17 +39,17 @@ func (c *localAcquireContext) start() {
 // Done implements context.Context.
 func (c *localAcquireContext) Done() <-chan struct{} {
 	c.once.Do(c.start)
-	return c.active.Done()
+	return c.delegate.Done()
 }
 
 // Err implements context.Context.
 func (c *localAcquireContext) Err() error {
 	c.once.Do(c.start)
-	return c.active.Err()
+	return c.delegate.Err()
 }
 
 // close releases the timer and the goroutine, if they were created.
 func (c *localAcquireContext) close() {
-	c.once.Do(func() { c.active, c.cancel = c.Context, func() {} })
+	c.once.Do(func() { c.delegate, c.cancel = c.Context, func() {} })
 	c.cancel()
 }

@@ -10,10 +10,10 @@ import (
 // metrics counts how requests are routed. It has no tenant label, because the gateway's metrics
 // have one.
 type metrics struct {
-	localRequests, outboundRequests, inboundRequests prometheus.Counter
-	delayedRequests, retries, unavailableErrors      prometheus.Counter
-	staleStreamsClosed                               prometheus.Counter
-	waitingRequests, inboundStreams                  atomic.Int64
+	localRequests, outboundRequests, inboundRequests        prometheus.Counter
+	requestsDelayedByTenantMove, retries, unavailableErrors prometheus.Counter
+	staleStreamsClosed                                      prometheus.Counter
+	waitingRequests, inboundStreams                         atomic.Int64
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -21,11 +21,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help})
 	}
 	m := &metrics{
-		localRequests:    counter("local_total", "Requests passed to a worker on this node."),
-		outboundRequests: counter("remote_total", "Requests relayed to a worker on another node."),
-		inboundRequests:  counter("served_total", "Requests relayed from other nodes to a worker on this node."),
-		delayedRequests:  counter("waited_total", "Requests that waited because their tenant was moving."),
-		retries:          counter("retried_total", "Repeated attempts to reach a worker, before any request data was sent."),
+		localRequests:               counter("local_total", "Requests passed to a worker on this node."),
+		outboundRequests:            counter("remote_total", "Requests relayed to a worker on another node."),
+		inboundRequests:             counter("served_total", "Requests relayed from other nodes to a worker on this node."),
+		requestsDelayedByTenantMove: counter("waited_total", "Requests that waited because their tenant was moving."),
+		retries:                     counter("retried_total", "Repeated attempts to reach a worker, before any request data was sent."),
 		unavailableErrors: counter("unavailable_total",
 			"Requests rejected because their tenant moved for too long or too many were waiting."),
 		staleStreamsClosed: counter("fenced_total", "Streams closed because their tenant had begun a newer epoch."),

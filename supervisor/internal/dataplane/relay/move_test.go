@@ -115,7 +115,7 @@ func TestRequestIsRetriedIfTenantNodeDiesBeforeWorkerReceivesIt(t *testing.T) {
 
 // The tenant's node stops responding. The request goes to another node as soon as the tenant is reassigned, or
 // is retried after KeepaliveTimeout.
-func TestRequestStopsWaitingForUnresponsiveTenantNode(t *testing.T) {
+func TestRequestIsRetriedIfNodeHostingTenantStopsResponding(t *testing.T) {
 	network := newPlainNetwork(t)
 	c := newCluster(t, network, nil)
 	asked := make(chan struct{}, 8)
@@ -150,9 +150,11 @@ func TestRequestStopsWaitingForUnresponsiveTenantNode(t *testing.T) {
 
 // While the tenant's node is starting the worker, its keepalive messages extend the request's wait beyond
 // MoveTimeout.
-func TestRequestWaitsForSlowWorkerStart(t *testing.T) { runOverTLSAndPlainNetworks(t, testSlowStart) }
+func TestRequestWaitsForSlowWorkerStart(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testSlowWorkerStart)
+}
 
-func testSlowStart(t *testing.T, network testNetwork) {
+func testSlowWorkerStart(t *testing.T, network testNetwork) {
 	t.Parallel() // The test mostly sleeps.
 	const silence = 3 * time.Second
 	c := newCluster(t, network, func(cfg *Config) {
@@ -172,11 +174,11 @@ func testSlowStart(t *testing.T, network testNetwork) {
 
 // The wait ends at AcquireTimeout even if the worker never becomes ready, for example because too few nodes
 // are up to replicate its journal. This holds for local and for relayed requests.
-func TestWaitForWorkerStartEndsAtAcquireTimeout(t *testing.T) {
-	runOverTLSAndPlainNetworks(t, testStartTimeout)
+func TestRequestTimesOutIfWorkerNeverFinishesStarting(t *testing.T) {
+	runOverTLSAndPlainNetworks(t, testWorkerStartTimeout)
 }
 
-func testStartTimeout(t *testing.T, network testNetwork) {
+func testWorkerStartTimeout(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, func(cfg *Config) {
 		cfg.MoveTimeout = 200 * time.Millisecond
 		cfg.AcquireTimeout = 400 * time.Millisecond
@@ -287,7 +289,7 @@ func testBrokenStream(t *testing.T, network testNetwork) {
 
 // The network reports no failure, but another node has started a new worker for the tenant. That worker
 // receives the request marked as resent.
-func TestStreamToReplacedWorkerIsClosed(t *testing.T) {
+func TestConnectionToOldWorkerIsClosedWhenTenantGetsNewWorker(t *testing.T) {
 	runOverTLSAndPlainNetworks(t, testStreamToReplacedWorker)
 }
 
@@ -354,7 +356,7 @@ func TestRequestTimesOutIfTenantNodeNeverAppliesLatestConfig(t *testing.T) {
 
 // A node without a lease (the time-limited right to serve tenants) runs no requests itself. It still relays
 // requests with known keys to other nodes, and responds to unknown keys with 503 instead of 401.
-func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
+func TestNodeWithExpiredLeaseSendsNoRequestsToItsOwnWorkers(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	c.nodes["n1"].roundTrip(t, post("acme", "x"), 200, "n1 ")
 	c.nodes["n1"].hasLease.Store(false)
@@ -371,7 +373,7 @@ func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
 
 // The node that receives the request does not know yet that the tenant has moved. The tenant's old node
 // rejects the request, and the receiving node finds the new one once it has caught up.
-func TestRequestSucceedsThroughNodeThatLearnsLateOfTenantMove(t *testing.T) {
+func TestRequestSucceedsThroughNodeWithOutdatedTenantLocation(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	ingress := c.nodes["n2"]
 	ingress.lagging.Store(true)

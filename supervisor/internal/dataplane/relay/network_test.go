@@ -16,21 +16,21 @@ import (
 type plainNetwork struct {
 	tb testing.TB
 
-	mu        sync.Mutex
-	endpoints map[string]*plainEndpoint
-	sessions  map[[2]string]*yamux.Session // keyed by source and destination node
-	down      map[string]bool
-	running   sync.WaitGroup
+	mu                sync.Mutex
+	endpoints         map[string]*plainEndpoint
+	sessions          map[[2]string]*yamux.Session // keyed by source and destination node
+	disconnectedNodes map[string]bool
+	running           sync.WaitGroup
 }
 
 func newPlainNetwork(tb testing.TB) *plainNetwork {
-	f := &plainNetwork{tb: tb, endpoints: map[string]*plainEndpoint{}, sessions: map[[2]string]*yamux.Session{}, down: map[string]bool{}}
+	f := &plainNetwork{tb: tb, endpoints: map[string]*plainEndpoint{}, sessions: map[[2]string]*yamux.Session{}, disconnectedNodes: map[string]bool{}}
 	tb.Cleanup(f.running.Wait)
 	return f
 }
 
 type plainEndpoint struct {
-	f              *plainNetwork
+	network        *plainNetwork
 	id             string
 	mu             sync.Mutex
 	streamHandlers map[string]func(ctx context.Context, peer string, c net.Conn)
@@ -40,7 +40,7 @@ type plainEndpoint struct {
 func (f *plainNetwork) attach(id string) endpoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	p := &plainEndpoint{f: f, id: id, streamHandlers: map[string]func(context.Context, string, net.Conn){},
+	p := &plainEndpoint{network: f, id: id, streamHandlers: map[string]func(context.Context, string, net.Conn){},
 		callHandlers: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
 	f.endpoints[id] = p
 	return p
@@ -49,7 +49,7 @@ func (f *plainNetwork) attach(id string) endpoint {
 func (f *plainNetwork) disconnect(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.down[id] = true
+	f.disconnectedNodes[id] = true
 	for pair, s := range f.sessions {
 		if pair[0] == id || pair[1] == id {
 			s.Close()
@@ -72,7 +72,7 @@ func (f *plainNetwork) openStreams(from, to string) int {
 func (f *plainNetwork) reconnect(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.down[id] = false
+	f.disconnectedNodes[id] = false
 }
 
 func (p *plainEndpoint) HandleStream(service string, h func(context.Context, string, net.Conn)) {
@@ -88,9 +88,9 @@ func (p *plainEndpoint) HandleCall(method string, h func(context.Context, string
 }
 
 func (p *plainEndpoint) Call(ctx context.Context, node, method string, in, out any) error {
-	p.f.mu.Lock()
-	other, down := p.f.endpoints[node], p.f.down[node] || p.f.down[p.id]
-	p.f.mu.Unlock()
+	p.network.mu.Lock()
+	other, down := p.network.endpoints[node], p.network.disconnectedNodes[node] || p.network.disconnectedNodes[p.id]
+	p.network.mu.Unlock()
 	if down || other == nil {
 		return errDisconnected
 	}
@@ -112,7 +112,7 @@ func (p *plainEndpoint) Call(ctx context.Context, node, method string, in, out a
 }
 
 func (p *plainEndpoint) Open(_ context.Context, node, service string) (net.Conn, error) {
-	s, err := p.f.session(p.id, node)
+	s, err := p.network.session(p.id, node)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func (p *plainEndpoint) Open(_ context.Context, node, service string) (net.Conn,
 func (f *plainNetwork) session(from, to string) (*yamux.Session, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.down[from] || f.down[to] || f.endpoints[to] == nil {
+	if f.disconnectedNodes[from] || f.disconnectedNodes[to] || f.endpoints[to] == nil {
 		return nil, errDisconnected
 	}
 	if s := f.sessions[[2]string{from, to}]; s != nil && !s.IsClosed() {

@@ -31,7 +31,7 @@ func (r *Router) ServeTenant(ctx context.Context, peer string, conn net.Conn) {
 	defer closeNow(conn)
 	conn.SetReadDeadline(time.Now().Add(handshakeTimeout))
 	var req connectRequest
-	if err := transport.ReadMessage(conn, maxMessageBytes, &req); err != nil {
+	if err := transport.ReadMessage(conn, maxHandshakeMessageBytes, &req); err != nil {
 		r.cfg.Log.Warn("failed to read a relayed request", zap.String("peer", peer), zap.Error(err))
 		return
 	}
@@ -170,7 +170,7 @@ func (s *inboundStream) route(ctx context.Context) (*keytable.TenantRoute, error
 	}
 	placement := route.Placement()
 	if isSuspended(route, &placement, s.req.Query) {
-		return nil, errSuspended
+		return nil, errTenantSuspended
 	}
 	if placement.Assigned != r.cfg.Node {
 		return nil, &retryableError{cause: fmt.Errorf("tenant is assigned to %q", placement.Assigned)}
@@ -208,7 +208,7 @@ func (s *inboundStream) connect(ctx context.Context, route *keytable.TenantRoute
 // errorResponse returns the final response for a request that failed with err before it reached the worker.
 func errorResponse(err error) *connectResponse {
 	if m, ok := errors.AsType[*retryableError](err); ok {
-		e := errUnavailable
+		e := errTenantUnavailable
 		if m.retryAfter > 0 { // The worker restarts after a backoff.
 			e = &bulkhead.Error{
 				Kind:       bulkhead.Unavailable,
@@ -256,7 +256,7 @@ func (s *inboundStream) respond(resp *connectResponse) error {
 	}
 	s.finalResponseSent = resp.State != stateWorkerStarting
 	s.conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
-	err := transport.WriteMessage(s.conn, maxMessageBytes, resp)
+	err := transport.WriteMessage(s.conn, maxHandshakeMessageBytes, resp)
 	s.conn.SetWriteDeadline(time.Time{})
 	return err
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 )
 
-// maxMessageBytes is the maximum size in bytes of a JSON-encoded connectRequest or connectResponse between two nodes.
-const maxMessageBytes = 8 << 10
+// maxHandshakeMessageBytes is the maximum size in bytes of a JSON-encoded connectRequest or connectResponse between two nodes.
+const maxHandshakeMessageBytes = 8 << 10
 
 // connectRequest is the first message on a stream to the node that runs a tenant's worker (the owner). Unknown
 // fields, which newer nodes may send, are ignored.
@@ -41,12 +41,12 @@ type connectResponse struct {
 // key.
 func clientError(w *transport.WireError, node string) *bulkhead.Error {
 	if w == nil {
-		return errUnavailable.WithCause(fmt.Errorf("node %s rejected the request without a reason", node))
+		return errTenantUnavailable.WithCause(fmt.Errorf("node %s rejected the request without a reason", node))
 	}
 	e := w.Err(node)
 	switch e.Kind {
 	case bulkhead.Unavailable, bulkhead.PermissionDenied, bulkhead.RateLimited:
 		return e
 	}
-	return errUnavailable.WithCause(e)
+	return errTenantUnavailable.WithCause(e)
 }

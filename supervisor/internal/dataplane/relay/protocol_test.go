@@ -16,11 +16,11 @@ func TestConnectErrorSurvivesWireEncoding(t *testing.T) {
 	sent := &bulkhead.Error{Kind: bulkhead.RateLimited, Code: "c", Message: "m", Param: "p", RetryAfter: 1500 * time.Millisecond,
 		Err: io.ErrUnexpectedEOF}
 	var wire bytes.Buffer
-	if err := transport.WriteMessage(&wire, maxMessageBytes, &connectResponse{State: stateRejected, Error: transport.ToWire(sent)}); err != nil {
+	if err := transport.WriteMessage(&wire, maxHandshakeMessageBytes, &connectResponse{State: stateRejected, Error: transport.ToWire(sent)}); err != nil {
 		t.Fatal(err)
 	}
 	var a connectResponse
-	if err := transport.ReadMessage(&wire, maxMessageBytes, &a); err != nil {
+	if err := transport.ReadMessage(&wire, maxHandshakeMessageBytes, &a); err != nil {
 		t.Fatal(err)
 	}
 	got := clientError(a.Error, "n1")
@@ -37,7 +37,7 @@ func TestConnectErrorSurvivesWireEncoding(t *testing.T) {
 	}
 }
 
-func TestMalformedConnectRequestReachesNoWorker(t *testing.T) {
+func TestMalformedHandshakeFromAnotherNodeReachesNoWorker(t *testing.T) {
 	c := newCluster(t, newPlainNetwork(t), nil)
 	for name, text := range map[string]string{
 		"too long": "\xff\xff\xff\xff", "no json": "\x00\x00\x00\x02{]", "cut off": "\x00\x00\x00\x09{",
@@ -58,7 +58,7 @@ func TestMalformedConnectRequestReachesNoWorker(t *testing.T) {
 			<-done
 		})
 	}
-	if c.nodes["n1"].workers.serving["acme"] != nil {
+	if c.nodes["n1"].workers.runningWorkers["acme"] != nil {
 		t.Error("a worker was started")
 	}
 }

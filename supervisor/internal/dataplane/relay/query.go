@@ -18,13 +18,13 @@ func (r *Router) Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Cli
 	if err != nil {
 		return nil, nil, err
 	}
-	q := &queryDialer{router: r, tenant: tenant, initialWorker: f}
+	q := &adminQueryDialer{router: r, tenant: tenant, initialWorker: f}
 	client := &http.Client{Transport: &http.Transport{DialContext: q.dial, DisableKeepAlives: true}}
 	return client, q.release, nil
 }
 
-// queryDialer opens connections to the socket on which one tenant's worker serves admin queries.
-type queryDialer struct {
+// adminQueryDialer opens connections to the socket on which one tenant's worker serves admin queries.
+type adminQueryDialer struct {
 	router *Router
 	tenant bulkhead.TenantID
 
@@ -33,7 +33,7 @@ type queryDialer struct {
 	initialWorker acquiredWorker
 }
 
-func (d *queryDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (d *adminQueryDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	d.mu.Lock()
 	handle, s := d.initialWorker.handle, d.initialWorker.stream
 	d.initialWorker.stream = nil
@@ -56,7 +56,7 @@ func (d *queryDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 }
 
 // release releases the worker. Open connections stay until their requests end.
-func (d *queryDialer) release() {
+func (d *adminQueryDialer) release() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.initialWorker.handle != nil {

@@ -61,7 +61,7 @@ func TestErrorsFromRemoteTenantNodeReachClient(t *testing.T) {
 	c.nodes["n2"].roundTrip(t, post("acme", "x"), 403, "tenant_suspended")
 }
 
-func TestInFlightLimitHoldsAcrossIngressNodes(t *testing.T) {
+func TestTenantInFlightLimitCountsRequestsEnteringThroughAllNodes(t *testing.T) {
 	const most = 3
 	var left atomic.Int64
 	left.Store(most)

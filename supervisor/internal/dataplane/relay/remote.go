@@ -83,13 +83,13 @@ func (w *remoteWorker) Release() {
 	}
 }
 
-// openRemote connects to the tenant's worker on the given node. If it fails, nothing of the
+// openRemoteWorkerStream connects to the tenant's worker on the given node. If it fails, nothing of the
 // request was sent.
-func (r *Router) openRemote(ctx context.Context, l *workerLookup, node string) (*stream, error) {
+func (r *Router) openRemoteWorkerStream(ctx context.Context, l *workerLookup, node string) (*stream, error) {
 	if r.cfg.Dialer == nil {
-		return nil, errUnavailable.WithCause(errors.New("no dialer for other nodes is configured"))
+		return nil, errTenantUnavailable.WithCause(errors.New("no dialer for other nodes is configured"))
 	}
-	remoteCtx, cancel := contextWhileAssigned(ctx, l.route, node)
+	remoteCtx, cancel := contextWhileTenantIsOnNode(ctx, l.route, node)
 	defer cancel()
 	timeout := time.AfterFunc(time.Until(l.deadline), cancel)
 	defer timeout.Stop()
@@ -135,11 +135,11 @@ func (r *remoteRejectionError) Error() string { return r.err.Error() }
 // extends the lookup's deadline and resets timeout to it.
 func (r *Router) handshake(s *stream, l *workerLookup, node string, timeout *time.Timer) error {
 	s.SetDeadline(time.Now().Add(r.cfg.KeepaliveTimeout))
-	req := connectRequest{Tenant: l.req.Tenant, Request: l.req.Request, Rev: max(l.req.Rev, l.route.Rev()), Query: l.isQuery}
-	err := transport.WriteMessage(s, maxMessageBytes, &req)
+	req := connectRequest{Tenant: l.req.Tenant, Request: l.req.Request, Rev: max(l.req.Rev, l.route.Rev()), Query: l.isAdminQuery}
+	err := transport.WriteMessage(s, maxHandshakeMessageBytes, &req)
 	for err == nil {
 		var resp connectResponse
-		if err = transport.ReadMessage(s, maxMessageBytes, &resp); err != nil {
+		if err = transport.ReadMessage(s, maxHandshakeMessageBytes, &resp); err != nil {
 			break
 		}
 		switch resp.State {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestEveryNodeReachesTheSameWorker(t *testing.T) {
+func TestRequestsOfOneTenantReachTheSameWorkerThroughEveryNode(t *testing.T) {
 	runOverTLSAndPlainNetworks(t, testAnyNodeServes)
 }
 
@@ -29,7 +29,7 @@ func testAnyNodeServes(t *testing.T, network testNetwork) {
 			}
 		}
 	}
-	if e := c.nodes["n1"].workers.serving["acme"].epoch; e != 1 {
+	if e := c.nodes["n1"].workers.runningWorkers["acme"].epoch; e != 1 {
 		t.Errorf("epoch %d: more than one worker was started", e)
 	}
 	local, remote := c.nodes["n1"], c.nodes["n2"]
@@ -44,7 +44,7 @@ func testAnyNodeServes(t *testing.T, network testNetwork) {
 	}
 }
 
-func TestEventsAreRelayedWithoutBuffering(t *testing.T) {
+func TestServerSentEventsAreRelayedBetweenNodesWithoutBuffering(t *testing.T) {
 	runOverTLSAndPlainNetworks(t, testEventsAreNotBuffered)
 }
 
@@ -79,10 +79,10 @@ func testEventsAreNotBuffered(t *testing.T, network testNetwork) {
 }
 
 func TestWorkerCanRespondBeforeReadingBody(t *testing.T) {
-	runOverTLSAndPlainNetworks(t, testEarlyResponse)
+	runOverTLSAndPlainNetworks(t, testResponseBeforeBodyIsRead)
 }
 
-func testEarlyResponse(t *testing.T, network testNetwork) {
+func testResponseBeforeBodyIsRead(t *testing.T, network testNetwork) {
 	c := newCluster(t, network, nil)
 	c.nodes["n1"].workers.setHandler("acme", func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no", http.StatusTeapot)

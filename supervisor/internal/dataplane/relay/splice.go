@@ -7,29 +7,29 @@ import (
 	"sync"
 )
 
-// Sizes of the copy buffers, in bytes. Each direction of a stream uses a buffer of idleBufferBytes, and one of
-// busyBufferBytes only while reads fill the buffer. Ten thousand idle streams therefore need 80 MiB instead of
+// Sizes of the copy buffers, in bytes. Each direction of a stream uses a buffer of idleStreamBufferBytes, and one of
+// busyStreamBufferBytes only while reads fill the buffer. Ten thousand idle streams therefore need 80 MiB instead of
 // 640 MiB.
 const (
-	idleBufferBytes = 4 << 10
-	busyBufferBytes = 32 << 10
+	idleStreamBufferBytes = 4 << 10
+	busyStreamBufferBytes = 32 << 10
 )
 
 // bufferPool is a pool of byte buffers. It may be used concurrently.
 type bufferPool struct{ idle, busy sync.Pool }
 
-func (b *bufferPool) getIdleStreamBuffer() *[idleBufferBytes]byte {
-	if p, ok := b.idle.Get().(*[idleBufferBytes]byte); ok {
+func (b *bufferPool) getIdleStreamBuffer() *[idleStreamBufferBytes]byte {
+	if p, ok := b.idle.Get().(*[idleStreamBufferBytes]byte); ok {
 		return p
 	}
-	return new([idleBufferBytes]byte)
+	return new([idleStreamBufferBytes]byte)
 }
 
-func (b *bufferPool) getBusyStreamBuffer() *[busyBufferBytes]byte {
-	if p, ok := b.busy.Get().(*[busyBufferBytes]byte); ok {
+func (b *bufferPool) getBusyStreamBuffer() *[busyStreamBufferBytes]byte {
+	if p, ok := b.busy.Get().(*[busyStreamBufferBytes]byte); ok {
 		return p
 	}
-	return new([busyBufferBytes]byte)
+	return new([busyStreamBufferBytes]byte)
 }
 
 // splice copies from src to dst until src ends or an error occurs. writeFailed reports whether the
@@ -37,7 +37,7 @@ func (b *bufferPool) getBusyStreamBuffer() *[busyBufferBytes]byte {
 func splice(pool *bufferPool, dst io.Writer, src io.Reader) (writeFailed bool, err error) {
 	idle := pool.getIdleStreamBuffer()
 	defer pool.idle.Put(idle)
-	var busy *[busyBufferBytes]byte
+	var busy *[busyStreamBufferBytes]byte
 	defer func() {
 		if busy != nil {
 			pool.busy.Put(busy)

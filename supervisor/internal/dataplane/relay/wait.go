@@ -26,17 +26,17 @@ func (l *workerLookup) wait(ctx context.Context, placement *keytable.Placement, 
 		counts, ok := r.waitLimiter.acquire(l.req.Tenant, l.req.Bytes)
 		if !ok {
 			r.metrics.unavailableErrors.Inc()
-			return errUnavailable.WithCause(fmt.Errorf("too many requests are waiting: %w", retryErr))
+			return errTenantUnavailable.WithCause(fmt.Errorf("too many requests are waiting: %w", retryErr))
 		}
 		l.waitCounts = counts
 		r.metrics.waitingRequests.Add(1)
-		r.metrics.delayedRequests.Inc()
+		r.metrics.requestsDelayedByTenantMove.Inc()
 	}
 	l.backoff = min(max(2*l.backoff, minBackoff), maxBackoff)
 	left := time.Until(l.deadline)
 	if left <= 0 || retryErr.retryAfter > left {
 		r.metrics.unavailableErrors.Inc()
-		return errUnavailable.WithCause(retryErr)
+		return errTenantUnavailable.WithCause(retryErr)
 	}
 	timer := time.NewTimer(min(max(l.backoff, retryErr.retryAfter), left))
 	defer timer.Stop()

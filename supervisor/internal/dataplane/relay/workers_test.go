@@ -18,19 +18,19 @@ type fakeWorkers struct {
 	node        *node
 	openHandles atomic.Int64 // number of unreleased handles
 
-	mu            sync.Mutex
-	startGate     chan struct{} // if not nil, Acquire blocks until it is closed
-	serving       map[bulkhead.TenantID]*fakeWorker
-	handlers      map[bulkhead.TenantID]http.HandlerFunc
-	configApplied map[bulkhead.TenantID]chan struct{} // WaitConfig blocks until the tenant's channel is closed
-	acquireErr    error                               // if not nil, Acquire returns this error
+	mu             sync.Mutex
+	startGate      chan struct{} // if not nil, Acquire blocks until it is closed
+	runningWorkers map[bulkhead.TenantID]*fakeWorker
+	handlers       map[bulkhead.TenantID]http.HandlerFunc
+	configApplied  map[bulkhead.TenantID]chan struct{} // WaitConfig blocks until the tenant's channel is closed
+	acquireErr     error                               // if not nil, Acquire returns this error
 }
 
 type fakeWorker struct {
-	epoch                      bulkhead.Epoch
-	path                       string
-	requestServer, queryServer *http.Server
-	running                    sync.WaitGroup
+	epoch                           bulkhead.Epoch
+	path                            string
+	requestServer, adminQueryServer *http.Server
+	running                         sync.WaitGroup
 }
 
 type fakeHandle struct {
@@ -70,7 +70,7 @@ func (w *fakeWorkers) Acquire(ctx context.Context, id bulkhead.TenantID) (Worker
 			return nil, ctx.Err()
 		}
 	}
-	p := w.serving[id]
+	p := w.runningWorkers[id]
 	if p == nil {
 		var err error
 		if p, err = w.start(id); err != nil {
@@ -83,7 +83,7 @@ func (w *fakeWorkers) Acquire(ctx context.Context, id bulkhead.TenantID) (Worker
 
 // start starts a worker. w.mu is held.
 func (w *fakeWorkers) start(id bulkhead.TenantID) (*fakeWorker, error) {
-	epoch, err := w.node.c.beginEpoch(id, w.node.id)
+	epoch, err := w.node.c.registerNewWorker(id, w.node.id)
 	if err != nil {
 		return nil, err
 	}
@@ -92,15 +92,15 @@ func (w *fakeWorkers) start(id bulkhead.TenantID) (*fakeWorker, error) {
 	if h == nil {
 		h = w.echo
 	}
-	p.requestServer, p.queryServer = &http.Server{Handler: h}, &http.Server{Handler: http.HandlerFunc(w.serveLogs)}
-	for s, path := range map[*http.Server]string{p.requestServer: p.path + ".r", p.queryServer: p.path + ".q"} {
+	p.requestServer, p.adminQueryServer = &http.Server{Handler: h}, &http.Server{Handler: http.HandlerFunc(w.serveLogs)}
+	for s, path := range map[*http.Server]string{p.requestServer: p.path + ".r", p.adminQueryServer: p.path + ".q"} {
 		l, err := net.Listen("unix", path)
 		if err != nil {
 			return nil, err
 		}
 		p.running.Go(func() { s.Serve(l) })
 	}
-	w.serving[id] = p
+	w.runningWorkers[id] = p
 	return p, nil
 }
 
@@ -120,12 +120,12 @@ func (w *fakeWorkers) serveLogs(out http.ResponseWriter, r *http.Request) {
 // kill stops a tenant's worker abruptly, like SIGKILL.
 func (w *fakeWorkers) kill(id bulkhead.TenantID) {
 	w.mu.Lock()
-	p := w.serving[id]
-	delete(w.serving, id)
+	p := w.runningWorkers[id]
+	delete(w.runningWorkers, id)
 	w.mu.Unlock()
 	if p != nil {
 		p.requestServer.Close()
-		p.queryServer.Close()
+		p.adminQueryServer.Close()
 		p.running.Wait()
 	}
 }
