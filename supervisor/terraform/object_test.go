@@ -50,7 +50,7 @@ var sampleResources = []struct{ name, id, config, changed string }{
 	{"bulkhead_policy", "all", `{"name": "all", "max_key_life": "9000h"}`, `{"name": "all", "max_key_life": "8000h"}`},
 }
 
-func TestEveryKindIsCreatedImportedUpdatedAndDestroyed(t *testing.T) {
+func TestEveryResourceTypeCanBeCreatedImportedUpdatedAndDestroyed(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newFakeTofuCore(t, f)
 	plugin := manifest.Ref{Kind: manifest.KindPlugin, Name: "openai"}
@@ -116,7 +116,7 @@ func stringDifferences(t *testing.T, a, b tftypes.Value) (out []string) {
 }
 
 // If the provider lacked a manifest field, an apply would erase that field.
-func TestSchemasMatchManifestFields(t *testing.T) {
+func TestResourceSchemasHaveAnAttributeForEveryManifestField(t *testing.T) {
 	c := newUnconfiguredCore(t, func(string) string { return "" })
 	extraAttributes := []string{"id", "name", "tenant", "project", "credential_wo", "credential_wo_version", "has_credential"}
 	for name, spec := range map[string]any{
@@ -206,7 +206,7 @@ func TestValidationErrorsAreAttachedToAttributes(t *testing.T) {
 	}
 }
 
-func TestErrorsOfOtherObjectsAreNotAttachedToAttributes(t *testing.T) {
+func TestServerErrorsAboutOtherObjectsAreNotAttachedToThisResourcesAttributes(t *testing.T) {
 	c := newFakeTofuCore(t, admintest.New(t, nil))
 	provider := c.create("bulkhead_provider", `{"name": "shared", "adapter": "echo"}`)
 	c.create("bulkhead_route", `{"name": "echo", "targets": [{"provider": "shared", "model": "echo"}]}`)
@@ -252,7 +252,7 @@ func TestRenameReplacesResource(t *testing.T) {
 	}
 }
 
-func TestOutsideChangesAppearInPlan(t *testing.T) {
+func TestChangesMadeOutsideTerraformAppearInPlan(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newFakeTofuCore(t, f)
 	config := `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1", "limits": {"concurrency": 3}}`

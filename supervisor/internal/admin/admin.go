@@ -90,7 +90,12 @@ func (a *API) registerHandlers(cfg *Config, common *handlerBase) {
 		&alertHandlers{handlerBase: common, alerter: cfg.Billing.Alerter},
 		&auditHandlers{handlerBase: common, store: cfg.AuditStore},
 		&clusterHandlers{handlerBase: common, membership: membership, nodeID: cfg.Node, version: cfg.Version},
-		&backupHandlers{handlerBase: common, snapshots: cfg.Cluster.Snapshots, tenantKeyShares: cfg.Cluster.Shares, reencryptSecrets: cfg.Cluster.Rekey},
+		&backupHandlers{
+			handlerBase:      common,
+			snapshots:        cfg.Cluster.Snapshots,
+			tenantKeyShares:  cfg.Cluster.Shares,
+			reencryptSecrets: cfg.Cluster.Rekey,
+		},
 		&pluginHandlers{handlerBase: common, store: cfg.Uploads.Plugins, checkPlugin: cfg.Uploads.CheckPlugin},
 		&gpuSliceHandlers{handlerBase: common, membership: membership},
 		&modelHandlers{handlerBase: common, models: cfg.Workloads.Models, weightStore: cfg.Uploads.Weights},

@@ -157,7 +157,12 @@ func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapsho
 		return nil, errNoSnapshots
 	}
 
-	body := &digestCheckingSnapshotReader{body: bufio.NewReader(in.body), hash: sha256.New(), view: h.stateSnapshot, confirmedDryRunHash: in.PlanDigest}
+	body := &digestCheckingSnapshotReader{
+		body:                bufio.NewReader(in.body),
+		hash:                sha256.New(),
+		view:                h.stateSnapshot,
+		confirmedDryRunHash: in.PlanDigest,
+	}
 	err := h.snapshots.RestoreSnapshot(context.WithoutCancel(ctx), body)
 	if body.changedSinceDryRun.Load() {
 		// The reader cut the upload short because the confirmed hash no longer matched. Report that cause.

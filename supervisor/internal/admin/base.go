@@ -93,7 +93,8 @@ func (b *handlerBase) commitAndAwaitEnforcement(ctx context.Context, action, com
 // proposeBestEffort commits cmd and waits until this node enforces it. It waits at most
 // newKeyPropagationTimeout for the other nodes and only logs a timeout, because the response may contain an
 // API key that is shown once.
-func (b *handlerBase) proposeBestEffort(ctx context.Context, action, commandID string, cmd command.Command, tenant bulkhead.TenantID) error {
+func (b *handlerBase) proposeBestEffort(ctx context.Context, action, commandID string, cmd command.Command,
+	tenant bulkhead.TenantID) error {
 	if _, err := b.commitCommand(ctx, action, commandID, cmd); err != nil {
 		return err
 	}

@@ -56,7 +56,12 @@ func (h *unusedResourceHandlers) authzResourceForUnusedReport(ctx context.Contex
 
 func (h *unusedResourceHandlers) listUnusedResources(ctx context.Context, query *wire.OrphansQuery) (*response[wire.Orphans], error) {
 	now := time.Now()
-	finder := unusedResourceFinder{view: h.stateSnapshot(), now: now, unusedCutoff: now.AddDate(0, 0, -query.UnusedDays), reportEntries: []wire.Orphan{}}
+	finder := unusedResourceFinder{
+		view:          h.stateSnapshot(),
+		now:           now,
+		unusedCutoff:  now.AddDate(0, 0, -query.UnusedDays),
+		reportEntries: []wire.Orphan{},
+	}
 	for _, id := range finder.view.Tenants() {
 		tenant, _ := finder.view.Tenant(id)
 		if tenant.Erasing || !shouldListTenant(ctx, query.Tenant, id) {

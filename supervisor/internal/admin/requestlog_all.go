@@ -116,7 +116,8 @@ func mayHaveUsageSince(view *state.View, tenant bulkhead.TenantID, from time.Tim
 }
 
 // mergeTenantRequestLogs queries the workers of the tenants and returns the newest limit requests among all of them.
-func (h *requestLogHandlers) mergeTenantRequestLogs(ctx context.Context, tenants []bulkhead.TenantID, params url.Values, limit int) wire.Requests {
+func (h *requestLogHandlers) mergeTenantRequestLogs(ctx context.Context, tenants []bulkhead.TenantID, params url.Values,
+	limit int) wire.Requests {
 	out := wire.Requests{Requests: []wire.RequestLine{}}
 	var mu sync.Mutex // guards out
 	var group errgroup.Group
@@ -245,7 +246,8 @@ func (c lastSeenUsageSeqByTenant) advanceAll(view *state.View, tenantFilter stri
 
 func (h *requestLogHandlers) reportLatency(ctx context.Context, in *tenantFilterInput) (*response[wire.Latency], error) {
 	query := &wire.LogsQuery{Outcome: string(bulkhead.Served), From: time.Now().Add(-latencyWindow), Limit: latencySampleSize}
-	tenants := recentlyActiveTenants(h.stateSnapshot(), query.From, func(id bulkhead.TenantID) bool { return shouldListTenant(ctx, in.Tenant, id) })
+	tenants := recentlyActiveTenants(h.stateSnapshot(), query.From,
+		func(id bulkhead.TenantID) bool { return shouldListTenant(ctx, in.Tenant, id) })
 	sample := h.mergeTenantRequestLogs(ctx, tenants, finalAttemptLogQueryParams(query), query.Limit)
 
 	out := wire.Latency{Requests: len(sample.Requests), Unresponsive: sample.Unresponsive}

@@ -138,7 +138,11 @@ func (p *gpuSlicePlanner) placeTenant(id bulkhead.TenantID) {
 		isPlaced := best != nil && best.rejectionReasonBySliceName[claim.Claim] == ""
 		if isSubmitted && !isPlaced {
 			reason := cmp.Or(strings.Join(reasons[claim.Claim], "; "), "no node offers resources for slices")
-			p.unplacedSliceRequests = append(p.unplacedSliceRequests, wire.PlannedSlice{Tenant: claim.Tenant, Claim: claim.Claim, Reason: reason})
+			p.unplacedSliceRequests = append(p.unplacedSliceRequests, wire.PlannedSlice{
+				Tenant: claim.Tenant,
+				Claim:  claim.Claim,
+				Reason: reason,
+			})
 		}
 	}
 }
@@ -212,7 +216,13 @@ func (p *gpuSlicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandi
 
 	newMoves := len(node.gpuArrangement.Moves) - len(p.nodes[index].gpuArrangement.Moves)
 	rank := gpuNodeSortKey(len(rejected), newMoves, node.ID == tenant.Assigned)
-	return &nodeCandidate{nodeIndex: index, node: node, rejectionReasonBySliceName: rejected, canRunTenant: tenantRejection == "", rank: rank}
+	return &nodeCandidate{
+		nodeIndex:                  index,
+		node:                       node,
+		rejectionReasonBySliceName: rejected,
+		canRunTenant:               tenantRejection == "",
+		rank:                       rank,
+	}
 }
 
 // gpuNodeSortKey returns the sort key of a node for a tenant's GPU slice claims; the lowest key wins. Nodes that

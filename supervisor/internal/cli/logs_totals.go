@@ -61,8 +61,8 @@ type requestGroupTotals struct {
 	requests, servedRequests, inputTokens, outputTokens int64
 	cost                                                bulkhead.Total
 	currency                                            string
-	scoredRequests                                      int64   // number of requests whose log line has a score
-	scoreSum                                            float64 // sum of the scores in the log lines, for the average
+	scoredRequests                                      int64   // requests that a client rated via /v1/feedback
+	scoreSum                                            float64 // sum of the feedback ratings, each from -1 to 1
 }
 
 // printLogTotals prints the totals of the requests that q selects, grouped by the dimensions in by.

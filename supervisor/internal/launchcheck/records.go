@@ -188,7 +188,8 @@ func (c *Checker) checkUsageWasBilled(ctx context.Context, tr *environmentTestRu
 			rejected += r.RefusedLimit
 		}
 		if served+rejected < 1+wantRejected {
-			return fmt.Errorf("%w: the ledger has %d served and %d rejected requests for the key", errRequestNotYetRecorded, served, rejected)
+			return fmt.Errorf("%w: the ledger has %d served and %d rejected requests for the key", errRequestNotYetRecorded,
+				served, rejected)
 		}
 		return nil
 	})
