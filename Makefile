@@ -100,9 +100,9 @@ race: require-go ## Run the short tests of the request path with the race detect
 # The end-to-end tests that `make test` leaves out and every change should still pass.
 SMOKE_TESTS := \
 	TestErasureLeavesNoTenantDataOnDisk \
-	TestIdempotentRetryIsReplayedAfterFailover \
-	TestKeyChangesTakeEffectOnEveryNode \
-	TestLimitIsExactAcrossNodesAndFailover \
+	TestRetryWithIdempotencyKeyGetsStoredResponseAfterNodeFailover \
+	TestCreatingOrRevokingAPIKeyTakesEffectOnEveryNode \
+	TestTenantRequestLimitIsEnforcedExactlyAcrossNodesAndFailover \
 	TestRestoringOldSnapshotLosesNoUsage \
 	TestRollingRestartFailsNoRequest \
 	TestSingleNodeGrowsToThreeUnderLoad \
@@ -182,7 +182,7 @@ bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 .PHONY: ledger
 ledger: ## Measure reports over RECEIPTS (default 10000000) beside DuckDB and SQLite
 	DUCKDB=$$(scripts/tools/find-program.sh duckdb duckdb-cli --version) RECEIPTS=$(or $(RECEIPTS),10000000) \
-	$(GO_TEST) -count=1 -v -timeout 4h -run 'TestReportPerformanceAtScale|TestUsageRowTakesAtMost300Bytes' ./supervisor/internal/billing/archive ./cluster/state
+	$(GO_TEST) -count=1 -v -timeout 4h -run 'TestUsageReportPerformanceOnLargeDataSet|TestUsageRowTakesAtMost300Bytes' ./supervisor/internal/billing/archive ./cluster/state
 
 ##@ Compatibility with other software
 

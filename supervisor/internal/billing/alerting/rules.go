@@ -46,10 +46,18 @@ var rules = [...]rule{
 		"prompts are more than 3 times as long as on any day of the last 4 weeks",
 		ruleForEachSubject(checkPromptSize, subjectLevelServiceAccount),
 	},
-	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", ruleForEachSubject(checkOffHoursUsage, subjectLevelServiceAccount)},
+	{
+		"off_hours",
+		"requests arrive at an hour, or on a weekend, that usually has none",
+		ruleForEachSubject(checkOffHoursUsage, subjectLevelServiceAccount),
+	},
 	{"new_model", "an upstream model is used for the first time in 8 weeks", ruleForEachSubject(checkNewModel, subjectLevelModel)},
 	{"key_networks", "a key is used from several networks, so it may be shared or leaked (once a month)", findKeysUsedFromManyNetworks},
-	{"errors", "a quarter of the requests fail, far more than usual", ruleForEachSubject(checkRequestFailureRate, subjectLevelServiceAccount)},
+	{
+		"errors",
+		"a quarter of the requests fail, far more than usual",
+		ruleForEachSubject(checkRequestFailureRate, subjectLevelServiceAccount),
+	},
 	{"retries", "a quarter of the requests need a retry", ruleForEachSubject(checkRetryRate, subjectLevelServiceAccount)},
 	{
 		"refusals",
@@ -57,7 +65,11 @@ var rules = [...]rule{
 		ruleForEachSubject(checkLimitRejectionRate, subjectLevelServiceAccount),
 	},
 	{"unpriced", "some usage has no price and is therefore not billed", ruleForEachSubject(checkUnpricedUsage, subjectLevelTenant)},
-	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", ruleForEachSubject(checkUnknownCharges, subjectLevelTenant)},
+	{
+		"unknown",
+		"the provider's charge is unknown for more than 1 % of the requests",
+		ruleForEachSubject(checkUnknownCharges, subjectLevelTenant),
+	},
 }
 
 // alertConditionFunc tests an alert condition for one Subject, such as a tenant or a model, given its usage today
@@ -94,7 +106,8 @@ func checkCostSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
 }
 
 func checkUnusualCost(f *Facts, today *DailyUsage, baseline *Baseline) string {
-	isSteady := baseline.DaysWithCost >= minActiveDaysForBaseline && baseline.LogDeviation <= maxSteadySpendingDeviation && baseline.WeekdayMedian > 0
+	isSteady := baseline.DaysWithCost >= minActiveDaysForBaseline && baseline.LogDeviation <= maxSteadySpendingDeviation &&
+		baseline.WeekdayMedian > 0
 	isSpike := today.Cost > 3*baseline.ThirdHighestCost // checkCostSpike already alerts on such a day.
 	isHigh := today.Cost > minDailyCostForSpikeAlert && today.Cost > baseline.WeekdayMedian*baseline.SpikeFactor()
 	if !isSteady || isSpike || !isHigh {

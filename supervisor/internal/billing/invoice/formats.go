@@ -216,7 +216,8 @@ func (c cloudBillingColumns) parse(r *row) (l Line, err error) {
 		return l, nil
 	}
 	l.Model, l.HasTokens = meter, true
-	l.Tier = strings.ToLower(strings.TrimSpace(strings.Join(serviceTierPattern.FindAllString(meter, -1), " ") + " " + r.serviceTier(c.region)))
+	l.Tier = strings.ToLower(strings.TrimSpace(strings.Join(serviceTierPattern.FindAllString(meter, -1), " ") + " " +
+		r.serviceTier(c.region)))
 	n, _ := r.number(c.quantity)
 	if n == nil {
 		return l, errors.New(c.quantity + " is empty")

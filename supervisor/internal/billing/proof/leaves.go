@@ -47,7 +47,11 @@ func (l *merkleLeafReader) forEach(request bulkhead.RequestID, wanted func(a *co
 		}
 		first, after = a.First+a.Count, a.Seq
 	}
-	q := url.Values{"request": {string(request)}, "after": {strconv.FormatUint(after, 10)}, "to": {strconv.FormatUint(l.lastJournalSeq, 10)}}
+	q := url.Values{
+		"request": {string(request)},
+		"after":   {strconv.FormatUint(after, 10)},
+		"to":      {strconv.FormatUint(l.lastJournalSeq, 10)},
+	}
 	return l.readFromWorker(q, nil, first, l.leafCount, fn)
 }
 

@@ -17,8 +17,10 @@ var (
 	errInvalidPathCharacters = bulkhead.NewError(bulkhead.CodeInvalidID, "The path contains characters that are not allowed.")
 	errAmbiguousCredentials  = bulkhead.NewError(bulkhead.CodeAmbiguousCredentials, "The request carries more than one credential.")
 
-	errInvalidTag           = bulkhead.NewError(bulkhead.CodeInvalidTag, "An x-bulkhead tag must be one line of at most 128 printable characters.")
-	errWebSocketUnsupported = bulkhead.NewError(bulkhead.CodeUpgradeNotSupported, "WebSockets are not supported; send the request with POST.")
+	errInvalidTag = bulkhead.NewError(bulkhead.CodeInvalidTag,
+		"An x-bulkhead tag must be one line of at most 128 printable characters.")
+	errWebSocketUnsupported = bulkhead.NewError(bulkhead.CodeUpgradeNotSupported,
+		"WebSockets are not supported; send the request with POST.")
 
 	errInvalidKey                 = bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is missing or not valid.")
 	errTenantSuspended            = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant of this API key is suspended.")
@@ -27,9 +29,10 @@ var (
 	errSourceNotAllowed           = bulkhead.NewError(bulkhead.CodeSourceNotAllowed, "This API key may not be used from this address.")
 	errNotFound                   = bulkhead.NewError(bulkhead.CodeUnknownURL, "No endpoint exists at this path.")
 	errMethodNotAllowed           = bulkhead.NewError(bulkhead.CodeMethodNotAllowed, "This endpoint does not support this HTTP method.")
-	errUnsupportedContentEncoding = bulkhead.NewError(bulkhead.CodeUnsupportedContentEncoding, "Request bodies may be compressed with gzip only.")
-	errBodyTooLarge               = bulkhead.NewError(bulkhead.CodeRequestTooLarge, "The request body is too large.")
-	errRequestOutcomeUnknown      = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown,
+	errUnsupportedContentEncoding = bulkhead.NewError(bulkhead.CodeUnsupportedContentEncoding,
+		"Request bodies may be compressed with gzip only.")
+	errBodyTooLarge          = bulkhead.NewError(bulkhead.CodeRequestTooLarge, "The request body is too large.")
+	errRequestOutcomeUnknown = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown,
 		"The connection was lost while the request was running; it may have been executed.")
 
 	errAuthRateLimited = &bulkhead.Error{Kind: bulkhead.RateLimited, Code: bulkhead.CodeAuthRateLimited, RetryAfter: time.Minute,
