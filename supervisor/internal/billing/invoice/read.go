@@ -64,7 +64,7 @@ func Read(r io.Reader) (*File, error) {
 	return f, nil
 }
 
-// addLedgerRow parses a row and appends its lines. seen holds the digests of the earlier rows.
+// addRow parses a row and appends its lines. seen holds the digests of the earlier rows.
 func (f *File) addRow(r *row, seen map[[sha256.Size]byte]bool) error {
 	at := slices.IndexFunc(fileFormats[:], func(k fileFormat) bool { return !slices.ContainsFunc(k.requiredColumns, r.isMissing) })
 	if at < 0 {
