@@ -73,7 +73,8 @@ func TestLedgerMatchesProviderInvoices(t *testing.T) {
 	b.checkReceipts(b.waitForReceipts(requests))
 }
 
-// billingFixture is a fixture whose providers record their charges.
+// billingFixture is a test gateway worker whose fake providers record what they charge, so that tests can compare
+// those charges with the worker's usage records.
 type billingFixture struct {
 	*fixture
 	providers        map[string]*fakeprovider.Provider
@@ -124,7 +125,7 @@ func ratesOf(t *testing.T, model string) (r bulkhead.Rates) {
 // disconnectingClient is a ResponseWriter whose client disconnects after a number of writes.
 type disconnectingClient struct {
 	*httptest.ResponseRecorder
-	writesLeft int // writes until the disconnect
+	writesLeft int // number of writes that succeed before the client disconnects
 	disconnect func()
 }
 
@@ -171,9 +172,10 @@ func (b *billingFixture) sendRandomRequest() {
 
 // dailyTotal is the usage and the cost, in pico-dollars, of one model on one day.
 type dailyTotal struct {
-	tokens     bulkhead.Usage
-	cost       big.Rat
-	upperBound big.Rat // sum of the upper bounds of attempts whose charge is unknown
+	tokens bulkhead.Usage
+	cost   big.Rat
+	// upperBound is the most that the attempts with an unknown charge can have cost in total.
+	upperBound big.Rat
 }
 
 // checkReceipts checks the receipts and the ledger against the providers' charges.
@@ -201,7 +203,7 @@ func (b *billingFixture) checkReceipts(receipts []receipt.Receipt) {
 		case r.Estimated:
 			attempts["estimated"]++
 			estimated.Add(&estimated, toPicoDollars(r.Cost))
-			s.tokens.Add(r.Usage) // checkCharge checks estimates separately
+			s.tokens.Add(r.Usage) // estimated token counts are checked separately, in checkCharge
 			s.cost.Add(&s.cost, toPicoDollars(r.Cost))
 		}
 	}

@@ -39,7 +39,7 @@ func TestLargeBodyIsReleasedWhileItsResponseStreams(t *testing.T) {
 		<-r.Context().Done()
 	}
 	f := newFixture(t, fixtureOptions{main: endless, spare: endless, editConfig: withSmallMemoryLimit})
-	for _, model := range []string{"solo", "fast"} { // one target, two targets
+	for _, model := range []string{"solo", "fast"} { // a route without and a route with a fallback target
 		for _, length := range []int64{0, -1} { // with and without Content-Length
 			body := withLongPrompt(strings.Replace(streamBody, "solo", model, 1), 1<<20)
 			r := f.newHTTPRequest(t.Context(), testRequest{body: body})
@@ -96,7 +96,8 @@ func TestBodyOneByteOverTheMaximumIsRejected(t *testing.T) {
 		}
 	}
 	for _, body := range asked.bodies {
-		if len(body) != len(most) { // "solo" and "tiny" have the same length
+		// The model names "solo" and "tiny" have the same length, so swapping them keeps the body's size.
+		if len(body) != len(most) {
 			t.Errorf("the provider got %d bytes", len(body))
 		}
 	}

@@ -47,7 +47,7 @@ type Config struct {
 	QueueTimeout time.Duration
 	// KeepAlive is the interval of keep-alive comments on an idle event stream.
 	KeepAlive time.Duration
-	// ReportMetrics enables the metrics and traces that Caller.TakeReport returns.
+	// ReportMetrics enables the collection of per-request metrics and traces, which Caller.TakeReport returns.
 	ReportMetrics bool
 }
 
@@ -64,7 +64,9 @@ type Request struct {
 	ContentLength int64     // size of Body in bytes; negative if unknown
 	Body          io.Reader // JSON or a multipart form; read only after the key has been checked
 
-	User           string // the x-bulkhead-user tag; defaults to the signed-in user in Meta
+	// User is the end user to whom usage is attributed: the x-bulkhead-user header, or else the signed-in user in
+	// Meta.
+	User           string
 	Feature        string // the x-bulkhead-feature header, which attributes usage to a feature of the client
 	IdempotencyKey string // only the first request with this key is charged; may be empty
 	RetryCount     int    // number of earlier tries, as reported by the client's SDK

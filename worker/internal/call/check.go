@@ -20,11 +20,10 @@ const (
 	maxModerationResponseBytes = 1 << 20
 )
 
-// sendModerationCheck implements guardrail.SendCheck. It asks a moderation service about req's prompt. This check is a
-// metered call of its own on behalf of the same sender: it counts against the sender's limits and has its
-// own intent, receipt and price. It enters the pipeline after the guardrail stages, so it can never cause
-// another check. It is settled before req is admitted, so the two never hold a concurrency slot at the same
-// time.
+// sendModerationCheck implements guardrail.SendCheck. It asks a moderation service about req's prompt. This check
+// is a separate billed call on behalf of the same sender: it counts against the sender's limits and has its own
+// journal records and price. It skips the guardrail stages, so it can never cause another check. It ends before
+// req is admitted, so the two never hold a concurrency slot at the same time.
 func (req *request) sendModerationCheck(p *control.Policy, checker *control.Provider, body []byte) ([]byte, error) {
 	var verdict moderationResponseBuffer
 	check := req.newModerationRequest(&verdict)
@@ -72,8 +71,9 @@ func (req *request) newModerationRequest(w ResponseWriter) *request {
 	return check
 }
 
-// callModerationProvider admits a request from newModerationRequest and sends body to the checker. A check that is
-// not admitted leaves no receipt, because the receipt of the checked request records the refusal.
+// callModerationProvider waits until the limits admit req, which comes from newModerationRequest, and sends body
+// to the moderation provider checker. If the limits refuse the call, it writes no usage receipt, because the
+// receipt of the client's original request records the refusal.
 func (req *request) callModerationProvider(spec *manifest.ExternalCheck, checker *control.Provider, body []byte) error {
 	if err := req.parseBody(body); err != nil {
 		return err
@@ -102,8 +102,8 @@ func (req *request) callModerationProvider(spec *manifest.ExternalCheck, checker
 	return f.err
 }
 
-// blameModerationProvider marks err as a failure of the check's provider, unless the cause is that the tenant
-// has used up its connections at the egress broker.
+// blameModerationProvider marks err as a failure of the moderation provider, unless the cause is that the tenant
+// has reached its limit of outbound connections.
 func blameModerationProvider(err *bulkhead.Error) error {
 	if isBrokerBusy(err) {
 		return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The tenant has too many upstream connections. Try again.").WithCause(err)
@@ -118,7 +118,8 @@ type moderationResponseBuffer struct{ body []byte }
 // from the dispatcher.
 func (*moderationResponseBuffer) WriteHeader(int, http.Header) {}
 
-// Write implements ResponseWriter. A truncated response is invalid JSON and yields no verdict.
+// Write implements ResponseWriter. It drops the bytes beyond maxModerationResponseBytes, which leaves invalid
+// JSON, so that an oversized moderation response counts as a failed check.
 func (v *moderationResponseBuffer) Write(b []byte) (int, error) {
 	v.body = append(v.body, b[:min(len(b), maxModerationResponseBytes-len(v.body))]...)
 	return len(b), nil

@@ -25,7 +25,8 @@ const (
 	checkPricePerToken bulkhead.Money = 3
 )
 
-// withExternalCheck adds a policy whose external check is the model "judge" of the provider "spare".
+// withExternalCheck adds a policy that sends prompts to a moderation service: the model "judge" of the test
+// provider "spare".
 func withExternalCheck(check manifest.ExternalCheck) func(*control.TenantConfig) {
 	return func(config *control.TenantConfig) {
 		check.Provider, check.Model = "spare", "judge"
@@ -121,7 +122,7 @@ func TestRequestIsRefusedIfItsModerationCallExceedsALimit(t *testing.T) {
 		limits *manifest.Limits
 		change func(*control.TenantConfig)
 	}{
-		// These limits leave enough for the checked request, but not for its check.
+		// These limits leave enough for the client's request, but not for the moderation call that precedes it.
 		"daily_cost_exceeded": {
 			limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}},
 			change: func(config *control.TenantConfig) { config.Prices.Entries[2].Rates[bulkhead.ClassInput] = 1 << 40 },

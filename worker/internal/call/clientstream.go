@@ -17,13 +17,17 @@ var keepAliveComment = []byte(": keep-alive\n\n")
 type clientStream struct {
 	req *request
 
-	mu                sync.Mutex // also guards req.out until the stream is closed
-	keepAliveTimer    *time.Timer
-	errorWriter       sse.ErrorWriter // tracks the sent events, so that an error can follow them validly
-	heldEvents        []byte          // events before the first output; withholding them keeps failover possible
+	mu             sync.Mutex // also guards req.out until the stream is closed
+	keepAliveTimer *time.Timer
+	// errorWriter tracks the events sent so far, so that it can end the stream with an error event that is valid
+	// in the client's API.
+	errorWriter sse.ErrorWriter
+	// heldEvents are the events before the first generated output. They are not sent yet, so that the request can
+	// still fail over to another provider.
+	heldEvents        []byte
 	headerSent        bool
 	eventSent         bool
-	closed            bool          // no more keep-alives are sent
+	closed            bool          // the stream is ending, so no more keep-alive comments are sent
 	firstEventLatency time.Duration // time from the request's arrival to the first event
 }
 
@@ -77,8 +81,8 @@ func (s *clientStream) setRouteHeaders(t *target, attempts int) {
 	}
 }
 
-// hold withholds complete events until the next send or keep-alive. It returns false, and holds
-// nothing, if the held events would exceed maxWithheldEventBytes.
+// hold buffers complete stream events instead of sending them to the client; the next send or keep-alive delivers
+// them. It returns false, and buffers nothing, if the buffer would exceed maxWithheldEventBytes.
 func (s *clientStream) hold(events []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,7 +21,7 @@ func TestFailingTargetIsSkippedAfterFirstFailure(t *testing.T) {
 		name  string
 		main  http.HandlerFunc
 		first int // status of the first response
-		calls int // calls to the first target; -1 if it is unreachable
+		calls int // expected number of calls to the first target; -1 if it is unreachable
 		state control.TargetState
 	}{
 		{"dead", nil, 200, -1, control.TargetCooldown},

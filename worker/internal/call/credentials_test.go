@@ -16,7 +16,7 @@ func TestRejectedCredentialIsRotatedOutTransparently(t *testing.T) {
 		refusal http.HandlerFunc
 		all     bool // whether every credential is rejected
 		status  int
-		rests   int // credentials in cooldown afterwards
+		rests   int // expected number of credentials in cooldown after the request
 	}{
 		{"valid", good, false, 200, 0},
 		{"revoked", reply(401, `{}`), false, 200, 1},

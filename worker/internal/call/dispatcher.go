@@ -24,9 +24,9 @@ const (
 	minBackoff = 100 * time.Millisecond
 )
 
-// dispatcher serves an admitted request by trying its targets in order. It fails over only while
-// the client has received no part of a response. If the failed target may have charged, the next
-// attempt needs a reservation of its own.
+// dispatcher serves a request that has passed the limits by trying its targets (provider models) in order. It
+// fails over only while the client has received no part of a response. If the failed provider may have charged for
+// its attempt, tokens and cost must be reserved again for the next one.
 type dispatcher struct {
 	req       *request
 	admission *accounting.Admission
@@ -48,8 +48,8 @@ func newDispatcher(req *request, admission *accounting.Admission) *dispatcher {
 	}
 }
 
-// run serves the request and settles it in every case. It returns nil on success, and otherwise the
-// failure that ended the request, which the client has already been told.
+// run serves the request and always records its final usage. It returns nil on success, and otherwise the failure
+// that ended the request, which has already been sent to the client.
 func (d *dispatcher) run() (f *failure) {
 	defer d.recoverPanic(&f)
 	if summary := &d.req.body.summary; summary.Stream && summary.Outputs() > 0 {
@@ -78,8 +78,8 @@ func (d *dispatcher) run() (f *failure) {
 	}
 }
 
-// recoverPanic settles the request after a panic, so that it does not hold its reservation forever,
-// and stores the failure in *f. It must be called with defer.
+// recoverPanic records the request as failed after a panic, so that the tokens and cost reserved for it are not
+// held forever, and stores the failure in *f. It must be called with defer.
 func (d *dispatcher) recoverPanic(f **failure) {
 	p := recover()
 	if p == nil {
@@ -94,8 +94,8 @@ func (d *dispatcher) recoverPanic(f **failure) {
 	d.req.out.truncated = true                    // the client may have received part of the response
 }
 
-// attempt tries to serve the request with t and records the result in t's circuit breaker. It
-// returns nil if the request was served and settled.
+// attempt tries to serve the request with t and records the result in t's circuit breaker. It returns nil if the
+// request was served and its usage was recorded.
 func (d *dispatcher) attempt(t *target) *failure {
 	d.attempts++
 	start := time.Now()
@@ -143,9 +143,9 @@ func (d *dispatcher) switchCredential(t *target, f *failure) bool {
 	return caller.router.SelectCredential(&t.routing)
 }
 
-// maxOutputTokens returns the limit on output tokens per choice that keeps the request within the
-// tenant's limits, or 0 if the limits leave more than t can generate. For a stream it is based on
-// all that the limits leave, although the stream has reserved only its first tokens.
+// maxOutputTokens returns the limit on output tokens per choice that keeps the request within the tenant's token
+// limits and budgets, or 0 if those allow more than t can generate. A stream reserves its tokens in steps, but its
+// limit is based on the tenant's whole remaining quota, not on the first step.
 func (d *dispatcher) maxOutputTokens(t *target) int64 {
 	summary := &d.req.body.summary
 	if summary.Outputs() == 0 || !d.admission.Bounded() {
@@ -208,8 +208,8 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 	return true
 }
 
-// mayRetry reports whether the current target gets the request again after f. If so, it spends one
-// retry from the budget.
+// mayRetry reports whether the request is sent to the current target again after the failure f. If so, it deducts
+// one retry from the tenant's retry budget.
 func (d *dispatcher) mayRetry(f *failure) bool {
 	hasDeadline := !d.deadline(false).IsZero()
 	if d.lastTargetRetried || hasDeadline || f.mayBeCharged() || f.err.RetryAfter > 0 || !d.req.body.isCompleteJSON() {
@@ -251,7 +251,8 @@ func (d *dispatcher) attemptDeadline(t *target) time.Time {
 func (d *dispatcher) connectTimeout(t *target) time.Duration {
 	switch {
 	case t.provider.Hosted:
-		// The supervisor's timeout for starting the model expires first, and gives a better error.
+		// A self-hosted model may have to start first. Wait longer than the supervisor waits for that start, so
+		// that the client gets the supervisor's more specific error.
 		return t.provider.ColdStart + connectTimeout
 	case len(d.remainingTargets()) > 0:
 		return failoverConnectTimeout

@@ -25,9 +25,9 @@ type responseHandler interface {
 	// write processes the next bytes. It returns errResponseComplete when it needs no more.
 	write(ctx context.Context, data []byte) error
 
-	// finish is called after the last byte. It settles the request and completes the client's
-	// response. transferErr is the error that ended the transfer early, if any; a response that is
-	// complete nevertheless is served.
+	// finish is called after the last byte. It records the request's final usage and completes the client's
+	// response. transferErr is the error that ended the transfer early, if any; a response that is complete
+	// nevertheless is served.
 	finish(ctx context.Context, transferErr error) error
 
 	// abort is called when the exchange has failed. It reports whether the handler has written part
@@ -48,8 +48,8 @@ type exchange struct {
 	handler responseHandler // nil until the first byte of the body has arrived
 }
 
-// send sends the request to t once, with maxOutputTokens as the output limit if it is positive. It
-// returns nil if the request was served and settled.
+// send sends the request to t once, with maxOutput as the limit on output tokens if it is positive. It returns nil
+// if the request was served and its usage was recorded.
 func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 	req := d.req
 	if t.upstreamRequest == nil || t.call.MaxOutput != maxOutput {
@@ -206,7 +206,8 @@ func (x *exchange) isRawMedia() bool {
 
 // chooseHandler sets the handler for a body that starts with the byte first.
 func (x *exchange) chooseHandler(first byte) error {
-	startsEvent := strings.IndexByte("deir:", first) >= 0 // data, event, id, retry or a comment
+	// A server-sent event starts with "data", "event", "id", "retry", or ":" for a comment.
+	startsEvent := strings.IndexByte("deir:", first) >= 0
 	if x.status != http.StatusOK || !startsEvent {
 		x.handler = newUnaryHandler(x)
 		return nil

@@ -6,7 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// InflightKeys returns the keys of the running requests.
+// InflightKeys returns the API key IDs of the running requests.
 func (c *Caller) InflightKeys() (keys []bulkhead.KeyID) {
 	c.inflight.mu.Lock()
 	defer c.inflight.mu.Unlock()
@@ -16,8 +16,8 @@ func (c *Caller) InflightKeys() (keys []bulkhead.KeyID) {
 	return keys
 }
 
-// TakeMemoryExemption occupies the one exemption from the memory limit, so that a request that
-// exceeds the limit has to wait.
+// TakeMemoryExemption simulates the single request that is allowed to exceed the memory limit, so that any other
+// request that would exceed the limit has to wait.
 func (c *Caller) TakeMemoryExemption() {
 	share := memoryShare{pool: &c.memory}
 	_ = share.acquire(context.Background(), c.memory.limitBytes+1) // does not wait, because the pool is empty

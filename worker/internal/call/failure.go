@@ -181,8 +181,8 @@ func interruptionError(err error) *bulkhead.Error {
 	return errInterrupted.WithCause(err)
 }
 
-// brokerClientError returns the error with which the egress broker, which opens the worker's connections,
-// tells the client why a hosted model is unavailable. It returns nil if err contains no such error.
+// brokerClientError returns the client-facing error that the egress broker, which opens the worker's outbound
+// connections, attached to err to explain why a self-hosted model is unavailable. It returns nil if there is none.
 func brokerClientError(err error) *bulkhead.Error {
 	if brokerErr, ok := errors.AsType[*control.BrokerError](err); ok {
 		return brokerErr.ClientError()

@@ -62,11 +62,11 @@ type charge struct {
 // reading a request, it charges for the complete response, which is the worst case.
 type faultyProvider struct {
 	name            string
-	maxOutputTokens int // maximum number of output tokens
+	maxOutputTokens int // most output tokens that the provider generates for one response
 
 	mu      sync.Mutex
 	rand    *rand.Rand
-	charges map[string][]charge // by attempt ID
+	charges map[string][]charge // what the provider charged, by the ID of the request attempt
 }
 
 // randomInt returns a random number in [0, n).
@@ -76,8 +76,8 @@ func (p *faultyProvider) randomInt(n int) int {
 	return p.rand.IntN(n)
 }
 
-// chargesByAttempt returns the charges so far. A request whose client disconnected may still add to
-// them.
+// chargesByAttempt returns the provider's charges so far, by attempt ID. The provider may still be handling a
+// request whose client disconnected, so more charges can appear later.
 func (p *faultyProvider) chargesByAttempt() map[string][]charge {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -225,7 +225,8 @@ func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 	for _, name := range []string{"main", "spare"} {
 		s.providers[name] = &faultyProvider{name: name, maxOutputTokens: largest, rand: rand.New(rand.NewPCG(seed, uint64(len(name)))), charges: map[string][]charge{}}
 	}
-	all := int64(1) << 40 // a limit that is never reached makes the per-minute counter visible
+	// The limiter reports usage only for limits that are set, so set a per-minute limit that is never reached.
+	all := int64(1) << 40
 	l := &manifest.Limits{TokensPerMinute: &all}
 	switch r.IntN(3) {
 	case 0:
@@ -264,7 +265,8 @@ func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 // run sends requests from concurrent clients and then checks the receipts.
 func (s *faultScenario) run() {
 	const clients, each = 3, 4
-	// All bodies have the same length, so that the learned token estimate is exact.
+	// All bodies have the same length, so that the prompt token count that the worker learns from one response is
+	// exact for the other requests.
 	prompt := strings.Repeat("word ", 1+s.rand.IntN(40))
 	start := time.Now()
 	var wg sync.WaitGroup
@@ -288,8 +290,8 @@ func (s *faultScenario) run() {
 	s.checkReceipts(s.waitForReceipts(clients*each), start)
 }
 
-// sendRequest sends a request, disconnects after patience, and checks that the response comes from a
-// single provider.
+// sendRequest sends a request, disconnects if it takes longer than patience, and checks that the whole response
+// comes from a single provider.
 func (s *faultScenario) sendRequest(body string, patience time.Duration) {
 	ctx, disconnect := context.WithCancel(s.t.Context())
 	defer time.AfterFunc(patience, disconnect).Stop()
@@ -346,7 +348,8 @@ func (s *faultScenario) checkReceipts(all []receipt.Receipt, start time.Time) {
 	rate := s.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 	used := rate.Tokens.Used
 	miscounted := used < tokens || (certain && used != counted)
-	if time.Since(start) < 50*time.Second && miscounted { // the counter covers one minute
+	// The per-minute counter forgets usage after a minute, so it is checked only if the test took less time.
+	if time.Since(start) < 50*time.Second && miscounted {
 		s.t.Errorf("the limits count %d tokens, the receipts %d, the providers %d", used, counted, tokens)
 	}
 }
@@ -363,7 +366,8 @@ func (s *faultScenario) checkCharge(id string, c charge, r receipt.Receipt) {
 	case c.usage.Total() > 0:
 		ok = ok && r.Usage == c.usage && r.Cost == cost
 	}
-	late := r.Outcome == bulkhead.TimedOut || r.Outcome == bulkhead.Canceled // may have ended before the provider refused
+	// An attempt that timed out or was canceled may have ended before the provider's refusal arrived.
+	late := r.Outcome == bulkhead.TimedOut || r.Outcome == bulkhead.Canceled
 	free := c.fault >= faultRateLimited && !late
 	if !ok || (free && (r.Unknown || r.Estimated)) {
 		s.t.Errorf("%s: fault %d of %s charged %v, the receipt has %s, cost %d, at most %d", id, c.fault, c.provider, c.usage, describeReceipt(r), r.Cost, r.UpperBound)

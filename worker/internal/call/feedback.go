@@ -27,7 +27,8 @@ func (c *Caller) Feedback(ctx context.Context, in Request) (Feedback, error) {
 		return Feedback{}, err
 	}
 	if in.Meta.Retried && in.ContentLength == 0 {
-		return Feedback{}, accounting.ErrNotExecuted // the gateway did not keep the body
+		// The gateway resent the request after a lost connection, but had not kept its body.
+		return Feedback{}, accounting.ErrNotExecuted
 	}
 
 	var feedback Feedback

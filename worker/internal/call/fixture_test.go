@@ -38,13 +38,17 @@ import (
 
 // fixtureOptions configures a fixture. The zero value of each field selects the default.
 type fixtureOptions struct {
-	limits                  *manifest.Limits              // limits of the tenant
-	main, spare             http.HandlerFunc              // the two providers; nil makes a provider unreachable
-	hostedModelErrorCode    bulkhead.Code                 // if set, main is a hosted model and the broker refuses connections with this code
-	spareRefusesConnections bool                          // the broker refuses connections to spare because the tenant has too many
+	limits      *manifest.Limits // limits of the tenant
+	main, spare http.HandlerFunc // the two providers; nil makes a provider unreachable
+	// hostedModelErrorCode, if set, makes the main provider a self-hosted model to which every connection is
+	// refused with this error code.
+	hostedModelErrorCode bulkhead.Code
+	// spareRefusesConnections makes connections to the fallback provider fail as if the tenant had reached its
+	// connection limit.
+	spareRefusesConnections bool
 	editTenant              func(p *control.TenantConfig) // edits the tenant's configuration
 	editConfig              func(c *call.Config)          // edits the Caller's configuration
-	replicated              bool                          // whether the journal has a replica
+	replicated              bool                          // whether the usage journal is copied to a second node
 	lease                   *lease.Page                   // the node's time-limited permission to serve; nil never expires
 	adapters                map[string]provider.Adapter   // adds or overrides adapters by name
 }
@@ -205,7 +209,7 @@ func (l testAdapters) Adapter(_ context.Context, p *control.Provider) (provider.
 type testRequest struct {
 	endpoint       string         // default chat/completions
 	key            bulkhead.KeyID // default key_bot
-	configRevision uint64         // configuration revision that the gateway used
+	configRevision uint64         // revision of the tenant configuration with which the gateway authenticated the request
 	body           string
 	header         map[string]string
 	method         string // default POST, or GET for the models endpoint
@@ -320,8 +324,8 @@ func (f *fixture) readBatch(to uint64, n int) []receipt.Receipt {
 	return out
 }
 
-// waitForReceipts waits until n requests have ended, each with exactly one final receipt, and returns
-// the receipts of all their attempts.
+// waitForReceipts waits until n requests have ended, and returns the usage records (receipts) of all their
+// attempts to call a provider. Each request must have exactly one receipt that is marked as its last.
 func (f *fixture) waitForReceipts(n int) []receipt.Receipt {
 	f.t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
@@ -347,7 +351,8 @@ func (f *fixture) waitForReceipts(n int) []receipt.Receipt {
 	}
 }
 
-// lastReceipt waits until n requests have ended and returns the newest receipt, which must be final.
+// lastReceipt waits until n requests have ended and returns the newest usage record (receipt), which must be
+// marked as the last one of its request.
 func (f *fixture) lastReceipt(n int) receipt.Receipt {
 	f.t.Helper()
 	all := f.waitForReceipts(n)

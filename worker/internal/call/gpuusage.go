@@ -73,7 +73,8 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 	}
 }
 
-// modelUsageLocked returns the usage of the named model, and creates it if necessary.
+// modelUsageLocked returns the GPU time tracker of the named self-hosted model, and creates it if necessary. The
+// caller must hold g.mu.
 func (g *gpuUsage) modelUsageLocked(name string) *modelUsage {
 	if g.usageByProvider == nil {
 		g.usageByProvider = map[string]*modelUsage{}
@@ -84,7 +85,8 @@ func (g *gpuUsage) modelUsageLocked(name string) *modelUsage {
 	return g.usageByProvider[name]
 }
 
-// advanceClock brings the clock up to date. It must be called before running changes.
+// advanceClock brings m.virtualClock up to the current time. It must be called before a request is added to or
+// removed from m.running, because the clock's speed depends on the number of running requests.
 func (m *modelUsage) advanceClock() {
 	now := time.Now()
 	if n := len(m.running); n > 0 {
@@ -100,8 +102,9 @@ func (m *modelUsage) collectAccruedTime(r *modelRequest) {
 	r.timeCollectedUntil = m.virtualClock
 }
 
-// splitGPUTimeByPayer divides millis milliseconds of a model's GPU time between the payers that used the model.
-// Idle time gets the zero scope. Usage in excess of millis is carried over to the next call.
+// splitGPUTimeByPayer divides millis milliseconds of a model's GPU time between the payers (API keys with their
+// projects) that used the model. Idle time is assigned to the zero limits.Scope. Usage in excess of millis is
+// carried over to the next call.
 func (g *gpuUsage) splitGPUTimeByPayer(name string, millis int64) []accounting.SliceShare {
 	g.mu.Lock()
 	defer g.mu.Unlock()

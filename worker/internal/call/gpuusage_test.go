@@ -71,7 +71,7 @@ func TestGPUTimeIsSplitBetweenKeysByTheirUseOfTheModel(t *testing.T) {
 		a := usage.begin(hostedModel, payerOf("a"))
 		time.Sleep(2 * time.Second)
 		b := usage.begin(hostedModel, payerOf("b"))
-		time.Sleep(2 * time.Second) // both run, so each accrues one second
+		time.Sleep(2 * time.Second) // two requests share the GPU, so each is charged one second
 		a(true)
 		time.Sleep(time.Second)
 		b(true)

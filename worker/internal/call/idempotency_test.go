@@ -165,8 +165,8 @@ type disconnectedClient struct{}
 func (disconnectedClient) WriteHeader(int, http.Header) {}
 func (disconnectedClient) Write([]byte) (int, error)    { return 0, io.ErrClosedPipe }
 
-// The first request continues after its client disconnects. Its replay contains no keep-alive
-// comments.
+// The original request keeps running after its client disconnects. The stored response that the retry gets
+// contains no keep-alive comments.
 func TestIdempotentRetryGetsConflictWhileOriginalRunsAndItsResponseAfterwards(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -32,7 +32,8 @@ var wantUpstreamBodies = map[string]string{
 	"gemini completions":         `{"contents":[{"parts":[{"text":"HOUSE\n\nATTEMPT"}],"role":"user"}],"generationConfig":{"maxOutputTokens":50},"store":false}`,
 }
 
-// This checks only where the instructions are placed, not whether a model follows them.
+// The test checks only where the operator's system prompt is placed in the request, not whether a model follows
+// it.
 func TestPromptInjectionCannotChangeUpstreamRequestStructure(t *testing.T) {
 	attempts := injectionAttempts(t)
 	bodies := map[string]string{

@@ -169,7 +169,9 @@ func TestLimitErrorNamesTheLimitItsOwnerRemainingAmountAndResetTime(t *testing.T
 	} {
 		for whose, put := range limitSetters {
 			if testing.Short() && whose != "tenant acme" && what != "requests per day" {
-				continue // every limit for one scope, and one limit for every scope
+				// It suffices to test every kind of limit at one level (such as the tenant), and one kind at every
+				// level.
+				continue
 			}
 			f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) { put(cfg, tc.limits) }})
 			for i := 0; f.do(testRequest{body: chatBody}).status == 200; i++ {
@@ -195,7 +197,8 @@ func TestLimitErrorNamesTheLimitItsOwnerRemainingAmountAndResetTime(t *testing.T
 	}
 }
 
-// limitSetters holds a function for every scope that sets its limits, by the name that clients see.
+// limitSetters maps each level at which limits can be set, under the name that error messages use, to a function
+// that sets the limits at that level.
 var limitSetters = map[string]func(*control.TenantConfig, *manifest.Limits){
 	"tenant acme": func(p *control.TenantConfig, l *manifest.Limits) { p.Tenant.Limits = l },
 	"project app": func(p *control.TenantConfig, l *manifest.Limits) {
@@ -340,7 +343,8 @@ func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 
 func TestFewerTokensAreReservedOnceProviderHasReportedPromptSize(t *testing.T) {
 	f := newFixture(t, fixtureOptions{limits: tokensPerDay(700), main: reply(200, completion(goodUsage))})
-	for range 20 { // without a learned count, each request would reserve about 600 tokens
+	// Until the worker has learned the prompt's real token count, each request reserves about 600 tokens.
+	for range 20 {
 		if resp := f.do(testRequest{body: chatBody}); resp.status != 200 {
 			t.Fatalf("%d %s", resp.status, resp.body)
 		}

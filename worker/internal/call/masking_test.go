@@ -170,8 +170,8 @@ func TestSensitiveValueBlocksReroutesOrFlagsRequestAsPolicySpecifies(t *testing.
 	}
 }
 
-// Instructions are ordered from platform to project. Their variables are filled in from the key, never
-// from the request.
+// The system prompts that the gateway adds are ordered from the platform's to the project's. Their template
+// variables are filled in from the API key, never from the request.
 func TestInstructionsPrecedeClientMessagesAndAreRecorded(t *testing.T) {
 	var calls requestRecorder
 	f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), editTenant: func(cfg *control.TenantConfig) {

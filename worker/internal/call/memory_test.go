@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Requests that grow in steps must all finish. Together they may hold the limit, plus one exempt
-// request of any size, plus alwaysGrantedBytes each.
+// Requests that acquire memory in several steps must all finish. Together they may hold the pool's limit, plus any
+// amount for the one request that may exceed it, plus alwaysGrantedBytes each.
 func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 	t.Parallel()
 	const (

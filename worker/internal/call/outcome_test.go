@@ -50,7 +50,7 @@ func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
 		ask    testRequest
 		status int
 		code   string
-		want   string // the final receipt
+		want   string // expected description of the request's last usage receipt
 	}{
 		{"served", fixtureOptions{main: good}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=1"},
 		{"served without usage", fixtureOptions{main: reply(200, completion(""))}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=19+2 attempt=1"},
@@ -206,10 +206,10 @@ func TestProviderRetryAfterIsForwardedUpToOneMinute(t *testing.T) {
 }
 
 func TestImplausibleUsageIsReplacedByEstimateAndFlagged(t *testing.T) {
-	const estimate = 2 // "hello"
+	const estimate = 2 // estimated number of tokens in the response text "hello"
 	for _, tc := range []struct {
 		usage         string
-		input, output int64 // 0 if the count is estimated
+		input, output int64 // expected token counts in the receipt; 0 if the count is an estimate
 	}{
 		{`{"prompt_tokens":-5,"completion_tokens":7}`, 0, 7},
 		{`{"prompt_tokens":1e18,"completion_tokens":7}`, 0, 7},

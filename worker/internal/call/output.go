@@ -20,9 +20,9 @@ const (
 	contentTypeEventStream = "text/event-stream; charset=utf-8"
 )
 
-// clientOutput is the ResponseWriter through which every byte reaches the client. It hashes the body for
-// the receipt and records it for observers. While a clientStream is open, that stream's mutex
-// guards the output, because keep-alives are written from another goroutine.
+// clientOutput is the ResponseWriter through which every byte reaches the client. It hashes the body for the usage
+// receipt, and keeps a copy if one is needed for an idempotent retry. While a clientStream is open, that stream's
+// mutex guards the output, because keep-alives are written from another goroutine.
 type clientOutput struct {
 	client ResponseWriter
 	header http.Header // the response headers collected so far
@@ -76,8 +76,9 @@ func (req *request) responseHash(last []byte) string {
 	return receipt.BodyHash(req.receipt.Salt, out.hash.Sum(nil))
 }
 
-// setRouteHeaders sets the response headers that describe the attempt at t: the target, the number
-// of attempts, a lowered output limit and the changed fields.
+// setRouteHeaders sets the response headers that describe the attempt at t: its provider and model, the number of
+// attempts, the output token limit if the gateway lowered it, and the request fields that the gateway removed or
+// altered.
 func (req *request) setRouteHeaders(t *target, attempts int) {
 	header := req.out.header
 	route := t.spec.Provider + "/" + t.spec.Model

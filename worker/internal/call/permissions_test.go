@@ -108,7 +108,7 @@ func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
 			t.Errorf("%s: x-bulkhead-changed is %q, want %q", tc.name, got, tc.changed)
 		}
 		if testing.Short() && tc.endpoint != "responses" {
-			continue // opening the request log is slow
+			continue // skip the check of the request log, which is slow to open
 		}
 		if got := f.newestLogRecord().Changed; got != tc.changed {
 			t.Errorf("%s: the log says %q was changed, want %q", tc.name, got, tc.changed)

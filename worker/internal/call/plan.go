@@ -16,8 +16,8 @@ const (
 	// defaultMaxOutputTokens is the assumed maximum of output tokens per choice if the target specifies none.
 	defaultMaxOutputTokens = 16 << 10
 
-	// initialStreamReservationTokens is the number of output tokens per choice that a stream reserves at first.
-	// The stream extends its reservation as it proceeds.
+	// initialStreamReservationTokens is the number of output tokens per choice that a stream reserves against the
+	// tenant's limits when it starts. It reserves more as the output grows.
 	initialStreamReservationTokens = 4096
 
 	// lowestOutputTokenLimit is the lowest output limit that all providers accept (OpenAI's Responses API sets

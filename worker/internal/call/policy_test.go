@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// platformPolicy returns a policy that belongs to no tenant.
+// platformPolicy returns a policy that the platform's operator has set, as opposed to a tenant.
 func platformPolicy(name string, spec manifest.Policy) control.Policy {
 	return control.Policy{Name: name, Spec: spec}
 }
@@ -117,7 +117,8 @@ func withProjectCostCenter(cfg *control.TenantConfig) {
 	cfg.Projects["app"] = app
 }
 
-// withPersonalTestKey makes key_test a personal key and adds rules, if not nil, as a policy.
+// withPersonalTestKey turns the API key key_test into a person's key instead of a service's, and adds rules, if
+// not nil, as a policy.
 func withPersonalTestKey(rules *manifest.Policy) func(*control.TenantConfig) {
 	return func(cfg *control.TenantConfig) {
 		cfg.Keys[1].Personal = true
@@ -152,7 +153,7 @@ func TestModelListIsIntersectionOfPolicies(t *testing.T) {
 	}
 }
 
-// Required tags are still enforced.
+// A request must still carry the tags that a policy requires, even though they are not logged.
 func TestEnvironmentThatLogsOnlyUsageRecordsNoTagsOrClientAddress(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Log, e.RequiredTags = manifest.LogUsage, []string{"user"} })
@@ -242,7 +243,7 @@ func TestEnvironmentsUnderOnePolicyShareItsLimitWithoutExceedingIt(t *testing.T)
 	}
 }
 
-// Agents shorten their conversation when they get this error.
+// Coding agents shorten their conversation when they get a context length error, so the refusal uses that code.
 func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 	var asked requestRecorder
 	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editTenant: func(cfg *control.TenantConfig) {
@@ -263,7 +264,8 @@ func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 	}
 }
 
-// Addresses of one network count once. An environment that logs no addresses is not tracked.
+// Client addresses in the same network count as one. Keys of an environment that does not log client addresses are
+// not tracked.
 func TestKeyUsedFromSeveralNetworksIsReported(t *testing.T) {
 	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Log = manifest.LogUsage })

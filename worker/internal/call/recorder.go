@@ -10,9 +10,9 @@ import (
 // maxRecordedResponseBytes is the size of the largest response that is kept in memory for responseObserver callbacks.
 const maxRecordedResponseBytes = idempotency.MaxResponseBytes
 
-// A responseObserver receives a provider's successful response in the form that the client gets.
-// It runs just before the request is settled and may add to the result. It may keep resp.body, but
-// must not modify it.
+// A responseObserver receives a provider's successful response in the form that the client gets. It runs just
+// before the request's usage is recorded, and may add to result, which is recorded with it. It may keep resp.body,
+// but must not modify it.
 type responseObserver func(resp response, result *accounting.Result)
 
 // observeResponse registers an observer of the response. The observer is not called if the request
@@ -61,8 +61,8 @@ func (r *responseRecorder) discard() {
 	r.stopped = true
 }
 
-// notifyObservers completes the response with last and passes it to the observers, unless it was
-// discarded. It returns result with the observers' additions.
+// notifyObservers appends last, the final bytes, to the recorded response and passes it to the registered
+// responseObserver callbacks, unless it was discarded. It returns result with the callbacks' changes.
 func (r *responseRecorder) notifyObservers(contentType string, last []byte, result accounting.Result) accounting.Result {
 	r.append(last)
 	if r.stopped {

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Package scan tests which fields hold such IDs.
+// Which request fields can hold IDs of provider-stored content is tested in package scan.
 func TestIDsOfProviderStoredContentAreNotSentToProvidersSharedWithOtherEnvironments(t *testing.T) {
 	body := func(field string) string { return `{"model":"fast",` + field + `}` }
 	fields := map[string]string{ // a field that references stored content, by endpoint
@@ -22,7 +22,7 @@ func TestIDsOfProviderStoredContentAreNotSentToProvidersSharedWithOtherEnvironme
 	own := func(cfg *control.TenantConfig) { cfg.Providers[0].Tenant, cfg.Providers[1].Tenant = "acme", "acme" }
 	for name, tc := range map[string]struct {
 		policy func(*control.TenantConfig)
-		asked  int // number of providers called; both fail
+		asked  int // expected number of providers that are called; each of them fails
 	}{
 		"platform's providers": {nil, 0},
 		"own providers":        {func(cfg *control.TenantConfig) { own(cfg); delete(cfg.Routes, "solo"); delete(cfg.Routes, "unpriced") }, 2},

@@ -23,7 +23,9 @@ func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
 			t.Parallel()
 			var f *fixture
 			f = newFixture(t, fixtureOptions{replicated: true, main: func(w http.ResponseWriter, r *http.Request) {
-				f.replica.PauseAcks() // the intent is already replicated
+				// The journal record that announces the provider call is already replicated, so only the usage
+				// receipt is held up.
+				f.replica.PauseAcks()
 				if name == "plain" {
 					reply(200, completion(goodUsage))(w, r)
 					return
@@ -49,7 +51,9 @@ func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
 }
 
 func TestNodeWithExpiredLeaseCallsNoProviderAndChargesNothing(t *testing.T) {
-	f, err := os.CreateTemp(t.TempDir(), "page") // a page of zeros is an expired lease
+	// The node's lease (its permission to serve) is read from this file, and a file of zeros means that it has
+	// expired.
+	f, err := os.CreateTemp(t.TempDir(), "page")
 	if err == nil {
 		err = f.Truncate(int64(os.Getpagesize()))
 	}

@@ -68,8 +68,9 @@ func (r *reporter) add(req *request) {
 	}
 }
 
-// addTraceLocked adds the trace of req to the part of the report whose size is *partSize. If that
-// part is full, it counts the trace as dropped.
+// addTraceLocked adds the trace of req to the pending monitoring report. *partSize is the number of bytes that
+// traces of the same kind (sampled, refused or failed) already take. If there is no room for more of that kind, it
+// counts the trace as dropped.
 func (r *reporter) addTraceLocked(req *request, partSize *int) {
 	if *partSize < reportPartMaxBytes {
 		encoded, _ := json.Marshal(req.buildTrace()) // cannot fail for strings and finite numbers

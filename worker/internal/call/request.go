@@ -32,7 +32,7 @@ type request struct {
 	endpointSpec *bulkhead.EndpointSpec
 	arrival      time.Time
 
-	// The results of the stages.
+	// The following fields are filled in by the stages of the request pipeline.
 	configView *policy.View // set by authenticate: the configuration that governs this request
 	key        *control.Key // set by authenticate
 	body       requestBody  // set by readBody; later stages may replace it
@@ -41,10 +41,12 @@ type request struct {
 	idempotencyClaim   *idempotency.Record // set by replayIdempotent; nil without an idempotency key
 	route              policy.Route        // set by resolveRoute
 	strippedFieldNames []string            // set by filterFields: names of removed fields and tools
-	masking            *pii.Session        // set by maskSensitiveValues; nil if nothing is masked or labeled
-	checkDuration      time.Duration       // set by sendModerationCheck: time spent on external checks, including queueing
-	targets            []*target           // set by selectTargets; sorted by orderTargets
-	selection          routing.Selection   // load balancing and circuit breaker state; set by orderTargets
+	// masking holds the placeholders of sensitive values; set by maskSensitiveValues. It is nil if no policy masks
+	// values or marks responses as AI-generated.
+	masking       *pii.Session
+	checkDuration time.Duration     // set by sendModerationCheck: time spent on external checks, including queueing
+	targets       []*target         // set by selectTargets; sorted by orderTargets
+	selection     routing.Selection // load balancing and circuit breaker state; set by orderTargets
 
 	// The output: the response to the client, and the records of the request.
 	out        clientOutput
@@ -61,7 +63,9 @@ type request struct {
 func (c *Caller) newRequest(ctx context.Context, in Request, w ResponseWriter) *request {
 	arrival := time.Now()
 	if in.User == "" && in.Meta.User != nil {
-		in.User = in.Meta.User.Owner // only services need the tag, to name the user they act for
+		// A signed-in user is known from the token. Only services need the user header, to name the user they act
+		// for.
+		in.User = in.Meta.User.Owner
 	}
 
 	req := &request{

@@ -98,8 +98,8 @@ func TestHighTokenLimitDoesNotAddMaxTokensField(t *testing.T) {
 	f.waitForReceipts(5)
 }
 
-// A rejected prediction is billed as output, so it needs a larger budget than the same text in a
-// message.
+// Providers bill unused tokens of OpenAI's "prediction" field as output, so text in that field needs a larger
+// budget than the same text in a message.
 func TestPredictionFieldCountsAsOutputTokens(t *testing.T) {
 	text := strings.Repeat("word ", 2400) // 3000 tokens, priced at 1 each as input and 2 as output
 	money := bulkhead.Money(4500)
@@ -235,7 +235,8 @@ func highestNumber(v any) (n float64) {
 	return n
 }
 
-// Only max_tokens is reserved, so a server that obeys another field must not get a higher value there.
+// The gateway reserves quota only for max_tokens, so a server that obeys a different output limit field must not
+// get a higher value there.
 func TestProviderSpecificOutputLimitsAreCappedAtMaxTokens(t *testing.T) {
 	for _, other := range []string{`"n_predict":400000`, `"n_predict":-1`, `"options":{"num_predict":9000}`} {
 		var asked requestRecorder

@@ -99,7 +99,8 @@ func refusalOutcome(err *bulkhead.Error) bulkhead.Outcome {
 	return bulkhead.RefusedPolicy
 }
 
-// describeRefusal completes the receipt and the details of a rejected request.
+// describeRefusal writes the error and the outcome of a rejected request into its usage receipt and its request
+// log entry.
 func (req *request) describeRefusal(err *bulkhead.Error, outcome bulkhead.Outcome) {
 	r := &req.receipt
 	r.Code = string(err.Code)

@@ -52,7 +52,8 @@ type storedResponse struct {
 	conversationTokens int64
 }
 
-// associatedData binds an ID to the project and environment of key.
+// associatedData returns the AEAD associated data that binds an encrypted response ID to the project and
+// environment of the API key.
 func associatedData(key *control.Key) []byte { return []byte(key.Project + "\x00" + key.Env) }
 
 // encode encrypts r into the response ID that clients see, which is valid only in key's environment.

@@ -31,7 +31,7 @@ func withRouteChange(change func(name string, r *manifest.Route)) func(cfg *cont
 	}
 }
 
-// withPermission sets one permission on every route.
+// withPermission sets, on every route, whether the provider feature named what is allowed, stripped or refused.
 func withPermission(what, permission string) func(cfg *control.TenantConfig) {
 	return withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = map[string]string{what: permission} })
 }
@@ -160,8 +160,8 @@ func TestRetriesOfLastFallbackAreLimitedToOnePerTenSuccesses(t *testing.T) {
 		retries       int
 	}{
 		{chatBody, "", reply(503, `{}`), good / 10},
-		{chatBody, "1h", reply(503, `{}`), 0},               // a retry could miss the latency objective
-		{long, "", reply(200, `{"error":{"code":503}}`), 0}, // a large body is released when the response starts
+		{chatBody, "1h", reply(503, `{}`), 0},               // a retry could exceed the route's latency limit
+		{long, "", reply(200, `{"error":{"code":503}}`), 0}, // a large body is freed, so it cannot be resent
 	} {
 		var calls requestRecorder
 		f := newFixture(t, fixtureOptions{main: calls.wrap(func(w http.ResponseWriter, r *http.Request) {

@@ -22,9 +22,9 @@ func settleContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), settleTimeout)
 }
 
-// settleSuccess settles a request that t has served. The caller must send last, the bytes that complete
-// the response, only if settleSuccess returns no error. firstByte is the time from the request's arrival
-// to the start of the response.
+// settleSuccess durably records the final usage of a request that t has served. The caller must send last, the
+// bytes that complete the response, only if settleSuccess returns no error. firstByte is the time from the
+// request's arrival to the start of the response.
 func (d *dispatcher) settleSuccess(t *target, firstByte time.Duration, usage *meteredUsage, last []byte) (*accounting.Settlement, error) {
 	req := d.req
 	contentType := contentTypeJSON
@@ -54,8 +54,8 @@ func (d *dispatcher) settleSuccess(t *target, firstByte time.Duration, usage *me
 	return settlement, nil
 }
 
-// failRequest settles a request whose last attempt at t ended with f, and sends the error to the client.
-// It returns f, whose error it replaces if the failure could not be recorded.
+// failRequest records the final usage of a request whose last attempt at t ended with f, and sends the error to
+// the client. It returns f, whose error it replaces if the failure could not be recorded.
 func (d *dispatcher) failRequest(t *target, f *failure) *failure {
 	req := d.req
 	result := f.result()
@@ -101,7 +101,8 @@ func (d *dispatcher) failRequest(t *target, f *failure) *failure {
 	return f
 }
 
-// settleFailure settles a failed request. It returns an error only if the journal has no receipt.
+// settleFailure records the final usage of a failed request. It returns an error only if the usage receipt could
+// not be written to the journal.
 func (d *dispatcher) settleFailure(t *target, result accounting.Result, usage *meteredUsage) error {
 	log := d.req.caller.cfg.Log
 	_, err := d.settle(t, result, usage)
@@ -109,7 +110,9 @@ func (d *dispatcher) settleFailure(t *target, result accounting.Result, usage *m
 	case err == nil:
 		return nil
 	case errors.Is(err, accounting.ErrSettled):
-		return nil // settleSuccess has settled the request, and the failure is the error that it returned
+		// The usage was already recorded by settleSuccess, and the request failed only because that call returned
+		// an error.
+		return nil
 	case accounting.ClientError(err).Code == accounting.ErrReplicationTimeout.Code:
 		log.Warn("receipt is not yet replicated", d.req.requestIDLogField(), zap.Error(err))
 		return nil
@@ -118,7 +121,8 @@ func (d *dispatcher) settleFailure(t *target, result accounting.Result, usage *m
 	return err
 }
 
-// settle writes the final receipt for the attempt at t. usage is nil if it is unknown.
+// settle writes the request's last usage receipt, which describes the attempt at t, to the journal. usage is nil
+// if it is unknown.
 func (d *dispatcher) settle(t *target, result accounting.Result, usage *meteredUsage) (*accounting.Settlement, error) {
 	ctx, cancel := settleContext()
 	defer cancel()

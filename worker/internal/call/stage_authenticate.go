@@ -46,9 +46,9 @@ func (req *request) waitForConfig() (*policy.View, error) {
 	return view, nil
 }
 
-// setReceiptSender fills in the day and the sender of the usage receipt, and redacts the client's tags in
-// it. Rejected requests need this too, because the ledger accepts a key only with its project, environment
-// and account.
+// setReceiptSender fills in the day and the sender of the usage receipt, and redacts personal data in the client's
+// user and feature tags. Rejected requests need this too, because the billing ledger accepts a receipt that names
+// an API key only if it also names the key's project, environment and service account.
 func (req *request) setReceiptSender(view *policy.View) {
 	r := &req.receipt
 	r.Day = view.Day(req.arrival)
@@ -79,8 +79,8 @@ func (req *request) redactTags(view *policy.View) {
 	}
 }
 
-// checkSender rejects a request that lacks a required tag, or whose personal key is not allowed in
-// its environment.
+// checkSender rejects a request that lacks an attribution tag (such as the user or feature header) that a policy
+// requires, or that uses a person's API key in an environment that allows only services.
 func checkSender(req *request) error {
 	return req.configView.CheckSender(req.key, req.in.Feature, req.in.User)
 }

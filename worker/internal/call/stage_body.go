@@ -39,10 +39,11 @@ var errMemoryExhausted = &bulkhead.Error{
 type requestBody struct {
 	data            []byte
 	formContentType string // media type of a multipart form, with its boundary; empty for JSON
-	// summary describes data. After replace it is outdated until request.rescanBody is called.
+	// summary holds what a scan of data found, such as the model and the offsets of the fields. After replace it
+	// is outdated until request.rescanBody is called.
 	summary         scan.Summary
 	summaryOutdated bool
-	hash            uint64 // the hash of data for the token estimator; it is stale whenever summary is
+	hash            uint64 // hash of data, by which the token estimator recognizes it; outdated with summary
 }
 
 // readBody reads and validates the request body and sets req.body. Requests for a stored response
@@ -73,7 +74,7 @@ func (req *request) receiveBody() ([]byte, error) {
 	for {
 		if len(data) == cap(data) {
 			size = min(max(size, 2*int64(cap(data))), limit)
-			grown, err := req.growBuffer(data, int(size)+1) // the extra byte reveals an oversized body
+			grown, err := req.growBuffer(data, int(size)+1) // one extra byte shows whether the body is too long
 			if err != nil {
 				return nil, err
 			}
@@ -188,7 +189,9 @@ func (b *requestBody) isCompleteJSON() bool { return b.summary.Fields != nil }
 // which form the client wants the response, and for how long the provider caches the prompt.
 func (b *requestBody) dropLongFields() {
 	short := []byte("{")
-	if bytes.Contains(b.data, []byte(`"1h"`)) { // the cache lifetime may be inside a long field
+	// A one-hour prompt cache lifetime affects the price, and may be set inside a long field that is about to be
+	// dropped.
+	if bytes.Contains(b.data, []byte(`"1h"`)) {
 		short = append(short, `"cache_control":{"ttl":"1h"}`...)
 	}
 	for _, f := range b.summary.Fields {

@@ -8,8 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/routing"
 )
 
-// dispatch admits the request, sends it to req.targets and responds to the client. It returns an
-// error only if the request was not admitted. The dispatcher records and reports later errors.
+// dispatch is the last pipeline stage. It waits until the limits admit the request, sends it to req.targets and
+// responds to the client. It returns an error only if the request was not admitted. The dispatcher records and
+// reports later errors.
 func dispatch(req *request) error {
 	d, err := req.admit()
 	if err != nil {
@@ -26,9 +27,9 @@ func dispatch(req *request) error {
 // reservation.
 func (req *request) admit() (*dispatcher, error) {
 	cfg := &req.caller.cfg
-	// A request that has passed an external check keeps its place in the queue and gets the full
-	// timeout again. Otherwise, under overload, checks would use up the limit and be billed while the
-	// checked requests time out.
+	// A request that has passed a moderation check keeps its place in the queue and gets the full timeout again.
+	// Otherwise, under overload, moderation calls would use up the limit and be billed while the requests that
+	// they approved time out.
 	ticket := queue.Ticket{
 		Key:       string(req.key.ID),
 		Priority:  req.configView.Priority(req.key),

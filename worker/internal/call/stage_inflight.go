@@ -31,14 +31,16 @@ func registerInflight(req *request) error {
 	inflight := &req.caller.inflight
 	if !inflight.add(req.in.Meta.Request, entry) {
 		entry.cancel(nil)
-		return accounting.ErrRunning // the gateway resent it before the worker noticed the lost connection
+		// The gateway resent the request before the worker noticed that the first try's connection was lost.
+		return accounting.ErrRunning
 	}
 	req.onEnd(unregisterInflight)
 
 	inflight.mu.Lock()
 	entry.setExpiry(req.key.ExpiresAt)
 	if latest := req.caller.policies.View(); latest != req.configView {
-		entry.revalidate(latest) // this configuration may have arrived before the request was added
+		// The key may have been revoked by a configuration that arrived just before the request was registered.
+		entry.revalidate(latest)
 	}
 	inflight.mu.Unlock()
 

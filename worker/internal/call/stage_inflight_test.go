@@ -34,8 +34,8 @@ func TestKeyRevokedJustBeforeRequestIsTrackedAsRunningCancelsIt(t *testing.T) {
 	}
 }
 
-// A key's expiry follows the configuration. A user's token is not in the configuration and keeps
-// its original expiry.
+// A change of an API key's expiry time in the configuration applies to running requests. A signed-in user's token
+// is not in the configuration and keeps its original expiry.
 func TestRequestIsCanceledExactlyAtCredentialExpiry(t *testing.T) {
 	for name, isUser := range map[string]bool{"key": false, "user": true} {
 		t.Run(name, func(t *testing.T) {

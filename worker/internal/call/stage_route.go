@@ -29,11 +29,15 @@ func resolveRoute(req *request) (err error) {
 type skipReason int
 
 const (
-	notSkipped         skipReason = iota
-	skipUnavailable               // the provider is not configured, or lacks the stored response
-	skipSharedProvider            // the request names a stored object at a provider that other environments use
-	skipMediaURLs                 // the request has media URLs, which the provider may not fetch
-	skipNotSelfHosted             // a policy restricts the request to self-hosted providers
+	notSkipped skipReason = iota
+	// skipUnavailable means that the provider is not configured, or does not store the earlier response that the
+	// request refers to.
+	skipUnavailable
+	// skipSharedProvider means that the request refers to provider-stored content, such as a file, and other
+	// environments use the same provider, so the content could be theirs.
+	skipSharedProvider
+	skipMediaURLs     // the request has media URLs, which the provider may not fetch
+	skipNotSelfHosted // a policy restricts the request to self-hosted providers
 )
 
 // selectTargets sets req.targets to the route's targets that may receive the request. It also
@@ -127,7 +131,9 @@ func (req *request) isCapable(t *target) bool {
 	summary := &req.body.summary
 	mediaTokens := summary.MediaTokens
 	if req.storedResponseRef.response != nil {
-		mediaTokens -= req.storedResponseRef.response.conversationTokens // a stored conversation is counted as media, but is usually text
+		// The tokens of an earlier, provider-stored conversation were added to the media tokens, but they are
+		// usually text and must not make the request require media support.
+		mediaTokens -= req.storedResponseRef.response.conversationTokens
 	}
 	if mediaTokens > 0 && slices.Contains(t.spec.Unsupported, "vision") {
 		return false

@@ -45,8 +45,8 @@ func resolveStoredResponse(req *request) error {
 		return nil
 	}
 
-	// The client's ID contains the provider's and is therefore longer. Overwriting it in place and
-	// padding with spaces keeps the offsets in the summary valid.
+	// The encrypted response ID that the client sent contains the provider's ID and is therefore longer.
+	// Overwriting it in place and padding with spaces keeps the known offsets of the body's fields valid.
 	copy(value, upstreamID+strings.Repeat(" ", len(value)-len(upstreamID)))
 	if exact, ok := req.caller.estimator.Conversation(response.upstreamID); ok {
 		response.conversationTokens = exact
@@ -86,8 +86,8 @@ func storedResponseQuery(query string) string {
 	return forwarded.Encode()
 }
 
-// mapResponseIDs returns known, extended by the IDs in a response object that t has sent: its own
-// ID and the ID of the response that it continues.
+// mapResponseIDs appends to known the mappings from provider IDs to client-facing IDs for a response object that t
+// has sent: one for its own ID and one for the ID of the response that it continues.
 func (req *request) mapResponseIDs(t *target, response []byte, known idMappings) idMappings {
 	tokens, reported := rawjson.TokenCount(rawjson.Find(rawjson.Find(response, "usage"), "total_tokens"))
 	if !reported {

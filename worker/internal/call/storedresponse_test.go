@@ -224,7 +224,8 @@ func TestFollowUpToStoredResponseReservesTokensOfEarlierConversation(t *testing.
 		f := newFixture(t, fixtureOptions{main: v.ServeHTTP, limits: tokensPerDay(100_000)})
 		resp := f.do(testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi","max_output_tokens":50` + stream + `}`})
 		id := responseField(t, resp.body, "id")
-		// The next prompt has a different size, because the first request raised the learned estimate for short prompts.
+		// The next prompt has a different size, because the worker learns token estimates per prompt size, and the
+		// first request raised the estimate for short prompts.
 		next := `{"model":"solo","max_output_tokens":50,"input":"` + strings.Repeat("hi ", 1000) + `"`
 		v.totalTokens = 12
 		if resp := f.do(testRequest{endpoint: "responses", body: next + "}"}); resp.status != 200 {

@@ -27,9 +27,9 @@ const (
 // dataField starts the payload of a server-sent event.
 var dataField = []byte("data:")
 
-// streamHandler is the responseHandler for a stream of generated text. It forwards events as they
-// arrive, but withholds the terminal events until the request is settled. If the client asked for
-// a unary response, it collects the events and merges them at the end.
+// streamHandler is the responseHandler for a stream of generated text. It forwards events as they arrive, but
+// withholds the final events until the request's usage is recorded durably. If the client asked for a
+// non-streaming response, it collects the events and merges them at the end.
 type streamHandler struct {
 	req        *request
 	dispatcher *dispatcher
@@ -37,13 +37,15 @@ type streamHandler struct {
 	translator provider.Stream
 	splitter   sse.Splitter
 
-	terminalEvents  []byte // withheld events that may complete the response
+	// terminalEvents may be the last events of the response. They are withheld until the usage is recorded.
+	terminalEvents  []byte
 	collectedEvents []byte // events to merge, if the client asked for a non-streaming response
-	memoryBytes     int    // memory acquired for large events and for collectedEvents
+	memoryBytes     int    // bytes taken from the memory pool for large events and collectedEvents
 
-	hasResponseIDs bool       // the endpoint's responses have IDs that must be mapped
+	// hasResponseIDs is true if the provider's response IDs must be replaced by encrypted IDs for the client.
+	hasResponseIDs bool
 	responseID     string     // the provider's ID of the response, once an event has named it
-	ids            idMappings // mappings for the IDs in the events
+	ids            idMappings // pairs of provider and client response IDs to replace in the events
 
 	outputTokens  int64           // estimate of the output tokens so far
 	reportedUsage *bulkhead.Usage // the token counts that the provider reported last, or nil
@@ -88,7 +90,8 @@ func (h *streamHandler) write(ctx context.Context, data []byte) error {
 	for len(events) > 0 {
 		batch := events
 		if admission.Bounded() && h.outputTokens+tokens.FromBytes(int64(len(events))) > admission.ReservedOutput() {
-			batch, _ = sse.CutEvent(events) // a limit may be reached within these events, so take one at a time
+			// A token limit or budget may run out within these events, so process them one at a time.
+			batch, _ = sse.CutEvent(events)
 		}
 		if err := h.translate(ctx, batch); err != nil {
 			return err
@@ -152,7 +155,8 @@ func (h *streamHandler) translate(ctx context.Context, events []byte) error {
 	return nil
 }
 
-// forward delivers the translated events in data, and withholds those in terminal.
+// forward sends the translated stream events in data to the client. It withholds those in terminal, which may end
+// the response, until the usage is recorded.
 func (h *streamHandler) forward(data, terminal []byte) error {
 	data, err := h.rewriteForClient(data)
 	if err == nil {
@@ -202,7 +206,8 @@ func (h *streamHandler) mapResponseIDs(events []byte) []byte {
 	return h.ids.apply(events)
 }
 
-// withhold adds terminal to the withheld events and returns the events that can be delivered now.
+// withhold keeps back terminal, the events that may end the response, and returns the events that can be sent to
+// the client now: data, and earlier withheld events that turned out not to be the end.
 func (h *streamHandler) withhold(data, terminal []byte) []byte {
 	if len(data) > 0 && len(h.terminalEvents) > 0 { // the withheld events were not the end after all
 		data = append(h.terminalEvents, data...)
@@ -272,7 +277,7 @@ func (h *streamHandler) abort() (responseStarted bool, usage *meteredUsage) {
 	}
 	usage = h.usage()
 	usage.estimated = true
-	// The provider reported this count before it generated most of the text.
+	// A count this far below the estimate was reported before most of the text was generated, so it is outdated.
 	if usage.counts.OutputTokens() < h.outputTokens/4 {
 		usage.counts.Output = h.dispatcher.capAtReservation(h.outputTokens)
 	}

@@ -257,7 +257,8 @@ func TestBufferForEventsAfterFinishIsBounded(t *testing.T) {
 	}
 }
 
-// A few empty events are held back so that a fallback remains possible.
+// Stream events without text are held back so that a fallback to another provider remains possible, but only up to
+// a size limit.
 func TestBufferForManyEmptyEventsIsBounded(t *testing.T) {
 	t.Parallel()
 	resume, empty := make(chan struct{}), strings.Repeat(textEvent(""), 100)
@@ -280,7 +281,7 @@ func TestBufferForManyEmptyEventsIsBounded(t *testing.T) {
 	}
 }
 
-// The charge is unknown only if no event arrived.
+// The provider's charge is recorded as unknown, instead of estimated, only if no event arrived.
 func TestFailedStreamEndsWithErrorEventAndItsUsageIsEstimated(t *testing.T) {
 	silent := func(list ...string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -328,7 +329,7 @@ func TestFailedStreamEndsWithErrorEventAndItsUsageIsEstimated(t *testing.T) {
 	}
 }
 
-// The event has a code that agents recognize and none of the provider's text.
+// The response.failed event has an error code that coding agents recognize, and none of the provider's error text.
 func TestFailedResponsesAPIStreamEndsWithResponseFailedEvent(t *testing.T) {
 	running := "event: response.created\n" + `data: {"type":"response.created","sequence_number":0,"response":{"id":"resp_1","created_at":7,"model":"m1","status":"in_progress"}}` + "\n\n" +
 		`data: {"type":"response.output_text.delta","sequence_number":1,"delta":"a"}` + "\n\n"
@@ -453,7 +454,8 @@ func TestBufferForLargeEmptyEventsIsBounded(t *testing.T) {
 		streamEvents(slices.Repeat([]string{event}, 50)...)(w, r)
 		<-r.Context().Done()
 	}})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // far below KeepAlive
+	// The timeout is far below the keep-alive interval, so no keep-alive can flush the buffered events.
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	resp, err := http.DefaultClient.Do(f.newHTTPRequest(ctx, testRequest{body: streamBody}))
 	if err != nil {

@@ -130,7 +130,7 @@ func randomStream(r *rand.Rand) string {
 	}
 	maybe(10, "\ufeff")
 	maybe(20, ": hello\n\n")
-	usual := reason[r.IntN(3)/2*r.IntN(3)] // mostly null
+	usual := reason[r.IntN(3)/2*r.IntN(3)] // the finish_reason is null in most cases
 	for range 1 + r.IntN(4) {
 		b.WriteString(text(usual))
 		maybe(10, "event: ping\n\n")
@@ -167,7 +167,8 @@ func TestRandomTruncatedStreamsMatchReferenceParser(t *testing.T) {
 			in = strings.TrimRight(in, "\r\n") + []string{"", "\n", "\r\n"}[r.IntN(3)]
 		}
 		if end == endNever && !strings.Contains(in, "[DONE]\n\n") && !strings.Contains(in, "[DONE]\r\n\r\n") {
-			end = endAborted // otherwise the worker would correctly keep waiting
+			// If the connection stayed open, the worker would correctly keep waiting for the rest of the stream.
+			end = endAborted
 		}
 		want := parseStream(in, end)
 		now = scriptedStream(end)
@@ -307,7 +308,7 @@ func TestLargeResponsesAreRelayedAndBilledOrFailVisibly(t *testing.T) {
 		{"too large to be converted", "chat/completions", streamBody, scriptedResponse{"application/json", []string{strings.Replace(completion(goodUsage), "hello", strings.Repeat(image, 11), 1)}, endClean}, "", "response_too_large"},
 	} {
 		if testing.Short() && tc.code == "response_too_large" {
-			continue // needs up to 33 MB
+			continue // skip the cases with large responses, which need up to 33 MB
 		}
 		f := newFixture(t, fixtureOptions{main: tc.script.serve})
 		resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.ask})

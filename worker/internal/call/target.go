@@ -28,8 +28,8 @@ type target struct {
 	// These fields are set by request.translate.
 	adapter         provider.Adapter
 	adapterInfo     provider.Info
-	call            provider.Call     // the adapter's input
-	upstreamRequest *provider.Request // the adapter's output
+	call            provider.Call     // the client's request as it is passed to the provider adapter
+	upstreamRequest *provider.Request // the HTTP request that the adapter built for the provider
 	changedFields   string            // request fields that were removed or altered for this target (x-bulkhead-changed)
 
 	// reportedTier is the service tier that the provider reported in the current attempt; empty for standard.
@@ -54,8 +54,8 @@ func (req *request) newTarget(spec manifest.Target, p *control.Provider, positio
 	}
 }
 
-// translate has t's adapter build the upstream request. If maxOutputTokens is positive, the adapter caps
-// the output tokens at that number.
+// translate has t's adapter build the upstream request. If maxOutput is positive, the adapter caps the output
+// tokens at that number.
 func (req *request) translate(t *target, maxOutput int64) error {
 	if t.adapter == nil {
 		adapter, err := req.caller.cfg.Adapters.Adapter(req.ctx, t.provider)

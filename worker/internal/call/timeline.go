@@ -69,5 +69,6 @@ func (t *timeline) endAttempt(result *accounting.Result) {
 	t.startPhase(phaseJournal)
 }
 
-// endMarker returns the phaseEnd marker of a request that has ended.
+// endMarker returns the last entry in the timeline of a finished request. Its offset is the request's total
+// duration.
 func (t *timeline) endMarker() phase { return t.phases[len(t.phases)-1] }

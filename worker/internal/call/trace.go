@@ -59,7 +59,8 @@ func (req *request) buildTrace() control.Trace {
 	for i, p := range phases[:len(phases)-1] {
 		span := control.Span{Name: p.name, ID: p.spanID, Parent: root.ID, Start: unixNano(p.offset), End: unixNano(phases[i+1].offset)}
 		if p.result != nil {
-			// On a wildcard route, the client chose the model name.
+			// On a wildcard route, the client chose the model name, so it may contain personal data and must be
+			// redacted.
 			model := req.configView.RedactTag(r.Project, r.Env, r.Account, p.target.spec.Model)
 			span.Name = operationName(req.in.Endpoint) + " " + model
 			span.Attributes = req.attemptAttributes(p, model)

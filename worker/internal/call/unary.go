@@ -29,9 +29,9 @@ const (
 	maxErrorBytes = 64 << 10
 )
 
-// unaryHandler is the responseHandler for everything but a stream of generated text. It normally
-// buffers the whole response, so that the client receives nothing before the receipt is durable.
-// Large JSON and raw media are passed through instead, and only their last part is withheld.
+// unaryHandler is the responseHandler for everything but a stream of generated text. It normally buffers the whole
+// response, so that the client receives nothing before the request's usage is recorded durably. Large JSON and raw
+// media are passed through instead, and only their last part is withheld.
 type unaryHandler struct {
 	req        *request
 	dispatcher *dispatcher
@@ -223,8 +223,9 @@ func (h *unaryHandler) parsableBody() []byte {
 	return h.unsent
 }
 
-// clientBody returns the bytes that complete the client's response: with the client's response IDs,
-// unmasked, and converted to events if the client requested a stream.
+// clientBody returns the bytes that complete the client's response. It replaces the provider's response IDs by the
+// client-facing ones, restores masked sensitive values, and converts the result to events if the client requested
+// a stream.
 func (h *unaryHandler) clientBody(translated *provider.Response) (body []byte, err error) {
 	req := h.req
 	body = h.unsent

@@ -40,7 +40,7 @@ func (req *request) addNonTokenUnits(t *target, usage *bulkhead.Usage) bool {
 		*usage.Counter(unit) = *expected.Counter(unit)
 	}
 
-	// The output tokens of these endpoints are not text.
+	// These endpoints generate images or audio, so the tokens that they report as output are not text tokens.
 	switch unit {
 	case bulkhead.ClassImages:
 		usage.ImageOutput += usage.Output

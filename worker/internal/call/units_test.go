@@ -103,7 +103,8 @@ func TestAdapterSetsResponseContentType(t *testing.T) {
 }
 
 func TestNonTokenUnitsAreReservedAgainstTheBudget(t *testing.T) {
-	audio, kind := multipartForm(map[string]string{"model": "solo"}, 80_000) // at most 88 seconds
+	// The worker assumes that a file of this size holds at most 88 seconds of audio.
+	audio, kind := multipartForm(map[string]string{"model": "solo"}, 80_000)
 	budget := bulkhead.Money(10_000)
 	for _, tc := range []struct {
 		endpoint, body, kind string
@@ -143,7 +144,8 @@ func TestMultipartFormsAreValidatedLikeJSON(t *testing.T) {
 		{"audio/transcriptions", map[string]string{"model": "solo", "api_base": "x"}, 400},
 		{"images/edits", map[string]string{"model": "solo", "n": "129"}, 400},
 		{"chat/completions", map[string]string{"model": "solo"}, 400},
-		{"audio/speech", map[string]string{"model": "solo", "input": "hi"}, 400}, // the characters of a form would not be counted
+		// A form is refused here, because the worker could not count its characters for billing.
+		{"audio/speech", map[string]string{"model": "solo", "input": "hi"}, 400},
 		{"audio/transcriptions", map[string]string{"model": "solo", "url": "http://169.254.169.254/"}, 403},
 		{"images/edits", map[string]string{"model": "solo", "image[]": "https://example.com/a.png"}, 403},
 	} {
@@ -161,7 +163,7 @@ func TestMultipartFormsAreValidatedLikeJSON(t *testing.T) {
 		t.Errorf("audio in a JSON body: %d %s", resp.status, resp.body)
 	}
 	for _, body := range []string{`{"messages":[]}`, `{"model":"none","messages":[]}`} {
-		// routed, but {} is not a chat completion
+		// The request reaches the provider, but gets 502 because the provider's reply {} is not a chat completion.
 		if resp := f.do(testRequest{endpoint: "deployments/solo/chat/completions", body: body}); resp.status != 502 {
 			t.Errorf("%s: %d %s", body, resp.status, resp.body)
 		}

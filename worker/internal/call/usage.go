@@ -57,9 +57,9 @@ func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect boo
 	return usage
 }
 
-// applyUsageReport passes the token counts that t reported to the prompt size estimator, and records whether
-// the provider truncated the prompt. It also extends the reservation, as far as the limits allow, by output
-// that was not visible in the response.
+// applyUsageReport passes the token counts that t reported to the prompt size estimator, and records whether the
+// provider truncated the prompt. If the provider generated output that was not visible in the response, such as
+// reasoning, it also reserves those tokens as far as the tenant's limits allow.
 func (d *dispatcher) applyUsageReport(t *target, reported *bulkhead.Usage) {
 	inputTokens := reported.InputTokens()
 	d.req.caller.estimator.Observe(t.prompt, inputTokens, time.Now())
@@ -74,8 +74,8 @@ func (d *dispatcher) applyUsageReport(t *target, reported *bulkhead.Usage) {
 	}
 }
 
-// capAtReservation limits an estimate of output tokens to the reservation if a limit applies,
-// because the provider was told not to exceed it.
+// capAtReservation caps an estimate of output tokens at the number that was reserved for the request, if a token
+// limit or budget applies. The provider was then told not to generate more than that.
 func (d *dispatcher) capAtReservation(outputTokens int64) int64 {
 	if d.admission.Bounded() {
 		return min(outputTokens, d.admission.ReservedOutput())

@@ -38,7 +38,9 @@ func TestUsageAboveTheReservationIsChargedInFull(t *testing.T) {
 				t.Errorf("%s, limits %v: client %d, receipt %s for %d", body, limits != nil, resp.status, describeReceipt(r), r.Cost)
 			}
 			<-f.caller.StatusChanged()
-			over := limits != nil && strings.Contains(body, "max_tokens") // otherwise the output reservation covers the prompt
+			// Without max_tokens, so many output tokens are reserved that they also cover the unexpectedly long
+			// prompt.
+			over := limits != nil && strings.Contains(body, "max_tokens")
 			if status := f.caller.Status().Targets; len(status) != 1 || (status[0].Overruns == 1) != over {
 				t.Errorf("%s, limits %v: operators see %+v", body, limits != nil, status)
 			}
@@ -58,7 +60,9 @@ func TestUnexpectedlyExpensiveRequestsOvershootLimitByAtMostOneRequest(t *testin
 			mu.Lock()
 			defer mu.Unlock()
 			calls++
-			if calls == 1 { // the same body is cheap at first
+			// The provider reports few tokens for the first request, and many for later requests with the same
+			// body.
+			if calls == 1 {
 				return 10, 5
 			}
 			return 30_000, 5

@@ -43,7 +43,8 @@ func (f *fixture) doAs(meta control.RequestMeta, req testRequest) testResponse {
 	return testResponse{resp.StatusCode, resp.Header, string(body), err}
 }
 
-// allowPersonalKeys allows users in every environment. By default prod admits only services.
+// allowPersonalKeys lets people, as opposed to services, send requests in every environment. By default the
+// production environment admits only services.
 func allowPersonalKeys(cfg *control.TenantConfig) {
 	for name, project := range cfg.Projects {
 		for env, spec := range project.Environments {

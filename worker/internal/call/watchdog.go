@@ -20,7 +20,8 @@ const (
 	endOfStreamIdleTimeout = 10 * time.Second
 )
 
-// errUpstreamTimeout is the cause with which a watchdog cancels its exchange.
+// errUpstreamTimeout is the context cancellation cause of an upstream request whose provider was idle for too long
+// or missed the deadline.
 var errUpstreamTimeout = errors.New("upstream timed out")
 
 // idleTimeout returns how long p may send nothing.
@@ -31,9 +32,8 @@ func idleTimeout(p *control.Provider, stream bool) time.Duration {
 	return cmp.Or(p.Timeout, unaryIdleTimeout) + p.ColdStart
 }
 
-// watchdog cancels an exchange that misses its deadline, or whose provider is idle for too long
-// before the response headers or between two reads. Changes to its fields take effect at the next
-// restart.
+// watchdog cancels an upstream request that misses its deadline, or whose provider is idle for too long before the
+// response headers or between two reads. Changes to its fields take effect at the next call of its restart method.
 type watchdog struct {
 	timer       *time.Timer
 	idleTimeout time.Duration
@@ -55,8 +55,8 @@ func (w *watchdog) restart() { w.timer.Reset(w.timeout()) }
 
 func (w *watchdog) stop() { w.timer.Stop() }
 
-// recordData notes that the provider has sent data. Comments and whitespace do not count, so they
-// can keep a request alive for no longer than unaryIdleTimeout.
+// recordData notes that the provider has sent data. Server-sent event comments and whitespace do not count as
+// data, so they can keep a request alive for no longer than unaryIdleTimeout.
 func (w *watchdog) recordData(data []byte) {
 	data = trimLeadingSpace(data)
 	if len(data) > 0 && (data[0] != ':' || bytes.Contains(data, dataField)) {
@@ -64,7 +64,7 @@ func (w *watchdog) recordData(data []byte) {
 	}
 }
 
-// timeout returns how long the watchdog waits from now.
+// timeout returns how long the provider has, from now, to send more data before its request is canceled.
 func (w *watchdog) timeout() time.Duration {
 	commentsOnly := max(w.idleTimeout, unaryIdleTimeout) - time.Since(w.lastDataAt)
 	timeout := min(w.idleTimeout, commentsOnly)

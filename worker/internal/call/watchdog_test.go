@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// slowBody is a response of three chunks. Each is preceded by a number of comments, and every read
-// by a pause.
+// slowBody is a streamed response body of three chunks. It sends a number of server-sent event comments before
+// each chunk, and pauses before every read.
 type slowBody struct {
 	pause            time.Duration
 	commentsPerChunk int

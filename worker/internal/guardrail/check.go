@@ -27,7 +27,8 @@ var ErrCheckFailed = errors.New("external check failed")
 // "on_failure: open"; otherwise a tenant could evade the check by provoking that error.
 type SendCheck func(p *control.Policy, checker *control.Provider, body []byte) (response []byte, err error)
 
-// runExternalCheck returns an error if the external check of p does not let the request pass.
+// runExternalCheck sends the prompt to the moderation service that the policy p names, and returns an error if the
+// request must be blocked.
 func runExternalCheck(req Request, p *control.Policy, session *pii.Session, send SendCheck, report *Report) error {
 	checker := req.View.Provider(p.CheckProviderName())
 	if checker != nil && !checker.SelfHosted && session.RequiresOwnProvider() {

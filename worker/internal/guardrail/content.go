@@ -14,7 +14,7 @@ import (
 // conversationFields lists the JSON members whose text is subject to language restrictions.
 var conversationFields = []string{"content", "text", "input", "prompt", "query", "system", "instructions"}
 
-// Report describes the external checks of a request, for the request log.
+// Report describes failures of the moderation services that checked a request, for the request log.
 type Report struct {
 	Unchecked bool   // a moderation check failed, and its policy let the request pass anyway
 	Reason    string // why a moderation check failed, if that failure blocked the request

@@ -78,7 +78,8 @@ func (f *fieldFilter) checkField(field scan.Field) (keep bool, err error) {
 	case "tools":
 		return f.filterTools(field)
 	case "models", "fallback", "fallbacks": // OpenRouter, Anthropic and LiteLLM
-		if !mayContainModelNames(value) { // true would let the provider choose the models
+		// A value such as true would let the provider choose fallback models that the key may not use.
+		if !mayContainModelNames(value) {
 			return f.checkUndocumented(string(field.Key), value)
 		}
 		return true, f.checkModelList(string(field.Key), value)
@@ -191,7 +192,8 @@ func (f *fieldFilter) applyPermission(kind, param string) (keep bool, err error)
 	return false, bulkhead.NewError(bulkhead.CodeParameterNotAllowed, "The route does not allow "+kind+".").WithParam(param)
 }
 
-// headerSafeName returns a name that the client chose, or "unknown" if it is unfit for a header.
+// headerSafeName returns name, a field or tool name that the client chose, if it can safely appear in a response
+// header, and otherwise "unknown".
 func headerSafeName(name string) string {
 	if !bulkhead.ValidName(strings.ReplaceAll(name, "_", "-")) {
 		return "unknown"

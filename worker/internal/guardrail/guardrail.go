@@ -61,9 +61,9 @@ func Mask(req Request, continued bool) (body []byte, session *pii.Session, err e
 	return body, session, err
 }
 
-// AddInstructions returns the body with the instructions of the policies and the project placed
-// above the client's own. versions names the added instructions for the receipt. It is empty if
-// there are none, or if the endpoint takes no instructions.
+// AddInstructions returns the body with the system prompts that the policies and the project prescribe, placed
+// before the client's own. versions identifies the added prompts for the usage receipt. It is empty if there are
+// none, or if the endpoint takes no system prompt.
 func AddInstructions(req Request) (body []byte, versions string) {
 	text, versions := req.View.Instructions(req.Tenant, req.Key)
 	if text == "" {

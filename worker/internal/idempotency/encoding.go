@@ -26,8 +26,8 @@ func (x *Index) AppendRecords(dst []byte, records []*Record) []byte {
 	return dst
 }
 
-// Replay updates the index from the next journal record during recovery. It ignores receipts,
-// which the caller passes to Finish.
+// Replay updates the index of idempotency keys from the next journal record during crash recovery. It ignores
+// usage receipts, which the caller passes to Finish instead.
 func (x *Index) Replay(entry journal.Record) {
 	if chunk, ok := ParseChunk(entry); ok {
 		x.AddChunk(entry.Seq, chunk)
@@ -85,7 +85,8 @@ func (r *Response) Encode() []byte {
 	return slices.Concat([]byte{byte(len(r.ContentType))}, []byte(r.ContentType), r.Body)
 }
 
-// DecodeResponse returns the response of the record's request. data must be a result of Encode.
+// DecodeResponse decodes the stored response of the request that r describes. data must be a result of
+// Response.Encode.
 func (r *Record) DecodeResponse(data []byte) *Response {
 	bodyStart := 1 + int(data[0])
 	return &Response{Request: r.RequestID(), ContentType: string(data[1:bodyStart]), Body: data[bodyStart:]}

@@ -117,8 +117,9 @@ func (x *Index) evictLocked(now time.Time) {
 	}
 }
 
-// putLocked adds r and replaces an older record with the same key. It ignores r if the index has
-// the ended record of the same request, which happens when a checkpoint is replayed.
+// putLocked adds r to the index and replaces an older record with the same idempotency key. It ignores r if the
+// index already knows that the same request has ended, which happens when recovery reads a journal checkpoint that
+// repeats earlier records.
 func (x *Index) putLocked(r *Record) {
 	if old := x.byKey[r.Key.ID]; old != nil {
 		if old.Request == r.Request && old.Ended {
@@ -154,8 +155,8 @@ func (x *Index) AddChunk(seq uint64, chunk Chunk) {
 	r.MissingBytes = uint32(chunk.Remaining)
 }
 
-// Finish updates the index with a receipt. The final receipt of a request ends its record, or
-// frees its key if the request was certainly not charged. Other receipts are ignored.
+// Finish updates the index with a usage receipt. The last receipt of a request marks the request as ended, or
+// frees its idempotency key if the request was certainly not charged. Receipts of earlier attempts are ignored.
 func (x *Index) Finish(final *receipt.Receipt) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

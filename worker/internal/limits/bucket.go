@@ -44,7 +44,8 @@ func keyBucketID(project string, id bulkhead.KeyID) BucketID {
 	return BucketID{Level: Key, Project: project, Name: string(id)}
 }
 
-// BaseBuckets returns the buckets of the tenant, project, environment and service account of scope.
+// BaseBuckets returns the IDs of the four sets of limit counters that every request counts in: those of the
+// tenant, project, environment and service account of scope.
 func BaseBuckets(scope Scope) [4]BucketID {
 	return [4]BucketID{
 		{Level: Tenant},
@@ -129,8 +130,8 @@ type bucket struct {
 	month    *calendarWindow
 }
 
-// rollWindows starts a new day or month window if the calendar has advanced. Open reservations keep
-// their old windows.
+// rollWindows starts new daily or monthly counters if the day or month has changed. Requests that are still
+// running keep counting toward the day and month in which they started.
 func (b *bucket) rollWindows(cal *calendar) {
 	if b.day == nil || b.day.dateKey < cal.dayYYYYMMDD {
 		b.day = &calendarWindow{dateKey: cal.dayYYYYMMDD}
@@ -149,8 +150,8 @@ func (b *bucket) evaluate(eval *evaluation, clock int64) {
 	b.evaluateCost(eval)
 }
 
-// evaluateRequests checks the request and concurrency limits. A request is counted at admission and
-// never released, so only the concurrency limit can make it wait.
+// evaluateRequests checks the limits on the number of requests and on concurrency. A request stays counted after
+// it ends, so waiting for running requests helps only with the concurrency limit; the other limits refuse.
 func (b *bucket) evaluateRequests(eval *evaluation, clock int64) {
 	limits := &b.limits
 	if b.minute.requests >= limits.requestsPerMinute {
@@ -204,8 +205,8 @@ func (b *bucket) evaluateCost(eval *evaluation) {
 	}
 }
 
-// reserve adds the reservation r to the counters of b, and records in s which minute slot, day and month it
-// was counted in.
+// reserve adds the reservation r to the counters of b. It records in s the day, the month and the 100 ms interval
+// of the per-minute window in which r was counted.
 func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
 	requests := r.requestCount()
 	s.bucket = b
@@ -221,8 +222,8 @@ func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
 
 // settle replaces the reserved amounts of r in b by the tokens and cost that were used.
 func (b *bucket) settle(r *Reservation, s *bucketShare, tokens int64, cost bulkhead.Money) {
-	// Tokens that a stream reserved later are in a later slot of the minute window. The used tokens are
-	// assigned to the slot of the initial reservation first.
+	// The per-minute window counts usage in 100 ms slots, and the tokens that a stream reserved after its start
+	// are in a later slot than its initial reservation. The used tokens are assigned to the initial slot first.
 	initial := r.tokens - s.extensionTokens
 	usedOfInitial := min(tokens, initial)
 	if s.extensionTokens == 0 {
@@ -239,7 +240,8 @@ func (b *bucket) settle(r *Reservation, s *bucketShare, tokens int64, cost bulkh
 	}
 }
 
-// uncountRequest removes the request of r from the request counters. It is called after settle.
+// uncountRequest removes a canceled request from the request counters of b. It is called after settle has released
+// the tokens and cost of its reservation r.
 func (b *bucket) uncountRequest(r *Reservation, s *bucketShare) {
 	requests := r.requestCount()
 	if requests == 0 {

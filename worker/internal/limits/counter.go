@@ -47,7 +47,8 @@ func (c counter128) remaining(limit int64) int64 {
 	return limit - int64(c.lo)
 }
 
-// windowUsage is the amount of tokens or money in one window: settled, and held by open reservations.
+// windowUsage is the amount of tokens or money in one time window of a limit: used by finished requests, and
+// reserved by running ones.
 type windowUsage struct{ used, reserved counter128 }
 
 // settle releases a reserved amount and adds the amount that was used.

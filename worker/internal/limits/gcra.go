@@ -44,8 +44,8 @@ func (g *gcra) take(clock int64, limits *limitValues) int64 {
 	return g.resetAtNanos
 }
 
-// refund reverses a take that returned base. It has no effect if there was an idle period since,
-// because the elapsed time has already restored the capacity.
+// refund gives back the burst capacity of a canceled request. base is the value that take returned for it. It has
+// no effect if there was an idle period since, because the elapsed time has already restored the capacity.
 func (g *gcra) refund(base int64, limits *limitValues) {
 	if limits.hasBurst() && base == g.resetAtNanos && g.nextArrivalNanos > base {
 		g.nextArrivalNanos = max(base, g.nextArrivalNanos-emissionInterval(limits.requestsPerMinute))

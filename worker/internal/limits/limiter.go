@@ -31,7 +31,7 @@ type Limiter struct {
 	policyBuckets  []*bucket                     // buckets of the current policies, sorted by ID
 	scratchBuckets []*bucket                     // reusable result buffer of bucketsFor
 
-	openReservations map[uint64]*Reservation // reservations that are not settled, by ID
+	openReservations map[uint64]*Reservation // reservations of requests that are still running, by ID
 	nextID           uint64
 	// firstIDAfterSnapshot is the lowest reservation ID that the restored snapshot does not include; journal
 	// replay must not count lower IDs again.
@@ -117,9 +117,9 @@ func (l *Limiter) bucket(id BucketID) *bucket {
 	return b
 }
 
-// bucketsFor returns the buckets that a request with the given scope counts in, with up-to-date
-// windows: the base buckets, then those of policies, then that of the key if it has limits. The
-// caller must hold l.mu. The result is valid until the next call.
+// bucketsFor returns the limit counters that a request with the given scope counts in, advanced to the current day
+// and month: those of its tenant, project, environment and service account, then those of policies, then that of
+// its API key if it has limits. The caller must hold l.mu. The result is valid until the next call.
 func (l *Limiter) bucketsFor(scope Scope) []*bucket {
 	out := l.scratchBuckets[:0]
 	for _, id := range BaseBuckets(scope) {
@@ -148,9 +148,9 @@ func (l *Limiter) HasUsageLimit(scope Scope) bool {
 	return slices.ContainsFunc(l.bucketsFor(scope), func(b *bucket) bool { return b.limits.hasUsageLimit() })
 }
 
-// advanceClock moves the monotonic clock and the calendar forward to now. Concurrent callers may arrive
-// out of order, so an earlier time is ignored. The exception is the first live time after a replay:
-// it replaces the journal's timestamp, which may be ahead of the wall clock.
+// advanceClock moves the monotonic clock and the calendar forward to now. Concurrent callers may arrive out of
+// order, so an earlier time is ignored. The exception is the first call after the journal was replayed at startup:
+// its time replaces the journal's last timestamp, which may be ahead of the wall clock.
 func (l *Limiter) advanceClock(now time.Time) {
 	d := now.Sub(l.clockAdvancedAt)
 	switch {
@@ -315,9 +315,9 @@ func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
 		hasRoom(s.day.cost, limits.day.cost, cost) && hasRoom(s.month.cost, limits.month.cost, cost)
 }
 
-// extend adds tokens and cost to a reservation's part of one bucket. In the minute window, it moves earlier
-// extensions that have not expired into the current slot, so that a share needs to track only one extension
-// slot.
+// extend adds tokens and cost to what a running request has reserved in one bucket. The per-minute window counts
+// usage in 100 ms slots. Tokens from earlier calls of extend that are still in that window move to the current
+// slot, so that s has to remember only one slot for all of them.
 func (s *bucketShare) extend(clock, tokens, cost int64) {
 	m := &s.bucket.minute
 	if s.extensionTokens > 0 && m.find(s.extensionSlot) != nil {

@@ -38,7 +38,8 @@ func newRequest(now time.Time, in, out int64) limits.Request {
 	}
 }
 
-// reserveAndSettle uses everything that it reserves. It returns the refusal, or nil if req was admitted.
+// reserveAndSettle simulates a request that uses all the tokens that it reserves. It returns the limiter's
+// refusal, or nil if the request was admitted.
 func reserveAndSettle(t testing.TB, l *limits.Limiter, a limits.Request) *bulkhead.Error {
 	t.Helper()
 	v := l.Reserve(a)
@@ -136,7 +137,8 @@ func TestOutputIsReducedByFinishedUsageButWaitsForRunningRequests(t *testing.T) 
 		a.MinOutput, a.Choices = outputs, outputs
 		return a
 	}
-	first := l.Reserve(newRequest(t0, 100, 500)).Reservation // leaves 400 tokens, or 1000 if it is released
+	// This reservation leaves 400 tokens of the limit; without it, 1000 would be left.
+	first := l.Reserve(newRequest(t0, 100, 500)).Reservation
 	if first == nil {
 		t.Fatal("refused")
 	}
@@ -382,7 +384,8 @@ func TestReservationCannotBeExtendedBeyondTokenLimitOrBudget(t *testing.T) {
 	}
 }
 
-// An extension that has expired from the minute window must not count again with the next extension.
+// Tokens that were added to a reservation over a minute ago have left the per-minute window, and must not count
+// again when more tokens are added.
 func TestAddedTokensThatLeftMinuteWindowAreNotCountedAgainWhenReservationGrows(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(100))})
 	r := l.Reserve(newRequest(t0, 10, 0)).Reservation

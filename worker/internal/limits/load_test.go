@@ -26,9 +26,11 @@ func TestLimitsAreExactUnderConcurrentLoad(t *testing.T) {
 		cancel bool // some requests are canceled and sent again
 	}{
 		"100 requests": {&manifest.Limits{RequestsPerMinute: new(int64(100))}, 100, false},
-		// 100 tokens reserved, 50 used: the 40th fits with 1,950 used, the 41st does not with 2,000.
+		// Each request reserves 100 tokens and uses 50. Under the limit of 2,050, the 40th request fits with 1,950
+		// tokens used, and the 41st does not with 2,000.
 		"40 by tokens": {&manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(2050))}}, 40, true},
-		// 190 reserved, 90 used: the 25th fits with 2,160 used, the 26th does not with 2,250.
+		// Each request reserves a cost of 190 and uses 90. Under the budget of 2,350, the 25th request fits with
+		// 2,160 spent, and the 26th does not with 2,250.
 		"25 by money":                 {&manifest.Limits{Monthly: &manifest.Window{Cost: new(bulkhead.Money(2350))}}, 25, true},
 		"40 by tokens, concurrency 3": {&manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(2050))}, Concurrency: new(int64(3))}, 40, true},
 	} {

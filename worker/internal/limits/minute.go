@@ -7,8 +7,8 @@ const (
 	slotSpan   = int64(100 * time.Millisecond)
 )
 
-// slidingMinute holds a bucket's usage in the last 60 seconds of the limiter's clock, as a queue of at
-// most 601 slots ordered by time.
+// slidingMinute is the sliding window of the per-minute limits. It holds the usage of the last 60 seconds as a
+// time-ordered queue of at most 601 slots, each of which covers 100 ms.
 type slidingMinute struct {
 	slots          []minuteSlot // ring buffer
 	head, numSlots int          // position of the oldest slot, and number of slots in use
@@ -25,10 +25,10 @@ type minuteSlot struct {
 	tokens         windowUsage
 }
 
-// slot returns the ith oldest slot.
+// slot returns the ith oldest of the 100 ms slots in the one-minute window.
 func (m *slidingMinute) slot(i int) *minuteSlot { return &m.slots[(m.head+i)%len(m.slots)] }
 
-// expire drops the slots that have left the window.
+// expire drops the 100 ms slots whose usage is more than a minute old at the time clock.
 func (m *slidingMinute) expire(clock int64) {
 	for m.numSlots > 0 {
 		s := m.slot(0)
@@ -43,7 +43,8 @@ func (m *slidingMinute) expire(clock int64) {
 	}
 }
 
-// currentSlot returns the slot for clock, creating it if necessary. clock must never decrease.
+// currentSlot returns the 100 ms slot that counts usage at the time clock, in nanoseconds, and creates it if
+// necessary. clock must never decrease.
 func (m *slidingMinute) currentSlot(clock int64) *minuteSlot {
 	index := clock / slotSpan
 	if m.numSlots > 0 {
@@ -69,7 +70,7 @@ func (m *slidingMinute) grow() {
 	m.slots, m.head = bigger, 0
 }
 
-// find returns the slot with the given index, or nil if it has expired.
+// find returns the slot of the 100 ms interval with the given number, or nil if it has left the one-minute window.
 func (m *slidingMinute) find(index int64) *minuteSlot {
 	lo, hi := 0, m.numSlots
 	for lo < hi {
@@ -88,7 +89,8 @@ func (m *slidingMinute) find(index int64) *minuteSlot {
 	return nil
 }
 
-// reserve adds requests and reserved tokens to the current slot and returns that slot's index.
+// reserve counts requests and reserved tokens in the 100 ms slot of the time clock. It returns that slot's index,
+// which is needed to correct the counts when the request ends.
 func (m *slidingMinute) reserve(clock, requests, reserved int64) int64 {
 	s := m.currentSlot(clock)
 	s.requests += requests
@@ -107,7 +109,8 @@ func (m *slidingMinute) settle(index, reserved, used int64) {
 	}
 }
 
-// uncountRequests removes requests from the slot with the given index, unless it has expired.
+// uncountRequests subtracts canceled requests from the 100 ms slot with the given index, unless that slot has left
+// the one-minute window.
 func (m *slidingMinute) uncountRequests(index, requests int64) {
 	if s := m.find(index); s != nil {
 		s.requests -= requests

@@ -12,9 +12,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// modelRequest is the model's record of an admitted request. The model never deletes one.
+// modelRequest is the reference model's record of a request that the limiter admitted. The reference model keeps
+// every record for the whole test.
 type modelRequest struct {
-	reservation *limits.Reservation // nil once the limiter was restored
+	reservation *limits.Reservation // nil after the limiter was restored from a snapshot
 	id          uint64
 	buckets     []limits.BucketID // tenant, project, environment and service account
 	env         string
@@ -40,7 +41,8 @@ func (c *modelRequest) totalTokens() (n int64) {
 	return n
 }
 
-// settle distributes the used tokens over the parts in order. Any excess goes to the last part.
+// settle records the tokens and cost that the request really used. It spreads the tokens over the initial
+// reservation and its later extensions, in that order. Any excess goes to the last of them.
 func (c *modelRequest) settle(used, cost int64) {
 	for i := range c.tokens {
 		p := &c.tokens[i]
@@ -54,8 +56,9 @@ func (c *modelRequest) settle(used, cost int64) {
 	c.cost, c.open = cost, false
 }
 
-// usageRange bounds the usage of one bucket and window. The low values assume that usage leaves the
-// minute window as early as allowed, and the high values as late: 100 ms after the latest extension.
+// usageRange holds the lowest and highest usage that the limiter may correctly report for one limit. The low
+// values assume that usage leaves the per-minute window as early as allowed, and the high values as late as
+// allowed, which is 100 ms later and counted from the reservation's latest extension.
 type usageRange struct{ lo, hi, settledLo, settledHi int64 }
 
 func (u *usageRange) add(open bool, lo, hi int64) {
@@ -295,7 +298,7 @@ func (m *referenceModel) reserve() {
 	})
 }
 
-// pickOpenRequest draws an open request, or returns nil if there is none.
+// pickOpenRequest returns a random request that is still running, or nil if there is none.
 func (m *referenceModel) pickOpenRequest() *modelRequest {
 	var open []*modelRequest
 	for _, c := range m.records {
@@ -329,7 +332,7 @@ func (m *referenceModel) settle() {
 		if over := m.limiter.Settle(c.reservation, tokens, bulkhead.Money(cost)); over != want {
 			m.t.Fatalf("settle of %d for %d reserved: over is %v", tokens, c.totalTokens(), over)
 		}
-		m.limiter.Settle(c.reservation, 1000, 1000) // does nothing
+		m.limiter.Settle(c.reservation, 1000, 1000) // settling a reservation a second time must have no effect
 		m.limiter.Cancel(c.reservation)
 	}
 	c.settle(tokens, cost)
@@ -472,6 +475,6 @@ func TestLimiterMatchesReferenceModel(t *testing.T) {
 		if open := m.limiter.OpenIDs(); len(open) != 0 {
 			t.Fatalf("open in the end: %v", open)
 		}
-		m.reserve() // the counters must still be correct
+		m.reserve() // one more request checks that the limiter's counters still match the model
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// policyLimits returns the limits of the policies in cfg that have any. A policy's BucketID includes
-// its environments, so changing them starts a new bucket.
+// policyLimits returns the limits of the policies in cfg that have any. A policy's BucketID includes the
+// environments that it applies to, so a policy gets new counters when that list changes.
 func policyLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
 	m := map[BucketID]*manifest.Limits{}
 	for i := range cfg.Policies {
@@ -57,8 +57,9 @@ func (id BucketID) coversEnv(env string) bool {
 	return false
 }
 
-// setPolicyLimits replaces the limits of all policies. The bucket of a removed policy is dropped at
-// once, because it can be rebuilt from the environment buckets. The caller must hold l.mu.
+// setPolicyLimits replaces the limits of all policies. The counters of a removed policy are dropped at once,
+// because they can be rebuilt from the environments' counters if the policy is added again. The caller must hold
+// l.mu.
 func (l *Limiter) setPolicyLimits(configured map[BucketID]*manifest.Limits) {
 	l.dropPoliciesExcept(configured)
 	l.policyLimits, l.policyBuckets = configured, l.policyBuckets[:0]
@@ -163,7 +164,8 @@ func (m *slidingMinute) addSettledUsage(other *minuteSlot) {
 	m.tokens.used = m.tokens.used.plus(other.tokens.used)
 }
 
-// removePolicyBuckets drops all policy buckets so that a snapshot can supply them, and returns their limits.
+// removePolicyBuckets drops the counters of all policies, so that they can be restored from a snapshot instead,
+// and returns the policies' limits.
 func (l *Limiter) removePolicyBuckets() map[BucketID]*manifest.Limits {
 	detached := l.policyLimits
 	l.dropPoliciesExcept(nil)

@@ -76,8 +76,9 @@ func (l *Limiter) SettleID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	return r != nil
 }
 
-// SettleUncertainID is like SettleID for an attempt whose real usage is not known. It counts the whole
-// reservation as used, or tokens and cost if they are higher.
+// SettleUncertainID ends the reservation with the given ID for a provider call whose real usage is not known. It
+// counts the whole reservation as used, or tokens and cost if they are higher. It reports whether the reservation
+// was still open.
 func (l *Limiter) SettleUncertainID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,8 +100,8 @@ func (l *Limiter) CancelID(id uint64) bool {
 	return r != nil
 }
 
-// OpenIDs returns the IDs of all open reservations in ascending order. After a replay, the caller must
-// cancel those that have no intent in the journal, because their requests were never sent.
+// OpenIDs returns the IDs of all unsettled reservations in ascending order. After crash recovery, the caller must
+// cancel those that were never written to the journal, because their requests were never sent.
 func (l *Limiter) OpenIDs() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

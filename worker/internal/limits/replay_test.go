@@ -13,7 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// journalRecord is a simplified journal record: an intent, or the settlement of one.
+// journalRecord is a simplified journal record. It holds either a reservation made before a provider call (an
+// intent) or the usage with which such a reservation ended.
 type journalRecord struct {
 	intent    *limits.Intent
 	id        uint64
@@ -47,7 +48,8 @@ func TestJournalReplayRebuildsSameCountersAsRunningLimiter(t *testing.T) {
 		}
 		now := time.Date(2026, 3, 28, 22, 0, 0, 0, time.UTC)
 		var journal []journalRecord
-		var reserved, sent []*limits.Reservation // reserved: without an intent yet
+		// reserved holds the reservations that are not in the journal yet, and sent holds those that are.
+		var reserved, sent []*limits.Reservation
 		var snapshot []byte
 		head, headRead := 0, false
 		take := func(from *[]*limits.Reservation) *limits.Reservation {
@@ -95,12 +97,13 @@ func TestJournalReplayRebuildsSameCountersAsRunningLimiter(t *testing.T) {
 				}
 			case 5:
 				if len(reserved) > 0 {
-					break // in the worker, no time passes between a reservation and its intent
+					// In the worker, no time passes between making a reservation and writing it to the journal.
+					break
 				}
 				now = now.Add(time.Duration(rapid.Int64Range(0, int64(3*time.Hour)).Draw(t, "pass")))
 			}
 		}
-		for _, r := range reserved { // never sent
+		for _, r := range reserved { // these requests were admitted but never sent to a provider
 			live.Cancel(r)
 		}
 		var open []uint64
@@ -166,7 +169,7 @@ func TestReplayingLargerJournalEntryExtendsUnsettledReservation(t *testing.T) {
 	in := limits.Intent{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"}, ID: 7, Tokens: 60, Cost: 60, At: t0}
 	l.Reapply(in)
 	l.Reapply(in)
-	in.Tokens = 90 // an extension
+	in.Tokens = 90 // the same reservation, journaled again after it grew
 	l.Reapply(in)
 	if got := l.OpenIDs(); !slices.Equal(got, []uint64{7}) {
 		t.Fatalf("open: %v", got)

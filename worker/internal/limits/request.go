@@ -63,30 +63,36 @@ type Wait struct {
 // Reservation is the usage that is held for an admitted request. The exported fields describe the
 // initial grant. The caller must settle or cancel every reservation.
 type Reservation struct {
-	ID        uint64 // increases with each of the tenant's reservations; stored in the intent record
-	Input     int64  // reserved input tokens
-	Output    int64  // granted output tokens, summed over all choices
-	MaxOutput int64  // most output tokens that the limits had room for; Extend may reach this
-	Bounded   bool   // a token limit or budget applies, so the output must not exceed MaxOutput
-	Counted   bool   // a request, token or cost limit applies, not only a concurrency limit
+	// ID increases with each of the tenant's reservations. It identifies the reservation in the journal.
+	ID        uint64
+	Input     int64 // reserved input tokens
+	Output    int64 // granted output tokens, summed over all choices
+	MaxOutput int64 // most output tokens that the limits had room for; Extend may reach this
+	Bounded   bool  // a token limit or budget applies, so the output must not exceed MaxOutput
+	Counted   bool  // a request, token or cost limit applies, not only a concurrency limit
 	Cost      bulkhead.Money
 
 	// The following fields are guarded by Limiter.mu.
-	request            Request
-	tokens             int64 // currently reserved tokens, including extensions
-	cost               bulkhead.Money
-	settled            bool
-	bucketShares       []bucketShare  // one per bucket that the request counts in
-	inlineBucketShares [4]bucketShare // backing array of shares, unless a policy or key limit adds more
+	request      Request
+	tokens       int64 // currently reserved tokens, including extensions
+	cost         bulkhead.Money
+	settled      bool
+	bucketShares []bucketShare // one per bucket that the request counts in
+	// inlineBucketShares is the backing array of bucketShares. It avoids an allocation unless a policy or an API
+	// key adds further limits.
+	inlineBucketShares [4]bucketShare
 }
 
-// bucketShare records in which windows of one bucket a reservation is counted.
+// bucketShare records where one set of limit counters (a bucket) counts a reservation: in which day, month and
+// part of the per-minute window.
 type bucketShare struct {
-	bucket          *bucket
-	day, month      *calendarWindow
-	initialSlot     int64 // index of the minute slot that holds the initial reservation
-	extensionSlot   int64 // index of the minute slot that holds the extensions
-	extensionTokens int64 // tokens added by extensions
+	bucket     *bucket
+	day, month *calendarWindow
+	// initialSlot is the 100 ms interval of the per-minute window that counts the initial reservation.
+	initialSlot int64
+	// extensionSlot is the 100 ms interval of the per-minute window that counts extensionTokens.
+	extensionSlot   int64
+	extensionTokens int64 // tokens that a running stream reserved after its start
 	burstRefundBase int64 // burst limiter state at admission, needed to undo a canceled request
 }
 
@@ -104,7 +110,8 @@ type evaluation struct {
 	cal              *calendar
 	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
-	// The output tokens that fit into all limits. They are -1 if not even the input fits.
+	// The following two fields count the output tokens that all limits leave room for. They are -1 if not even the
+	// prompt fits.
 	outputTokensIgnoringReservations int64 // output tokens that fit if running requests are ignored
 	availableOutputTokens            int64 // output tokens that fit beside the reservations of running requests
 	tightestLimit                    Wait  // the limit that determines availableOutputTokens

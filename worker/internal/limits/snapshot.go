@@ -312,8 +312,8 @@ func (d *snapshotDecoder) share(r *Reservation, b *bucket) {
 	}
 }
 
-// restore attaches s to the bucket b and to the windows with the keys day and month. If such a window
-// has already ended, s gets a private one.
+// restore reconnects s, read from a snapshot, to the bucket b and to its counters for the given day (YYYYMMDD) and
+// month (YYYYMM). If that day or month has already ended, s gets separate counters that affect no limit.
 func (s *bucketShare) restore(r *Reservation, b *bucket, day, month int64) {
 	s.bucket = b
 	s.day, s.month = b.day, b.month
@@ -326,8 +326,8 @@ func (s *bucketShare) restore(r *Reservation, b *bucket, day, month int64) {
 	s.restoreReserved(r)
 }
 
-// restoreReserved adds the reserved amounts of r to the windows of s. The request counters already
-// include r.
+// restoreReserved adds the tokens and cost that r holds to the minute, day and month counters of s after a
+// snapshot was loaded. It leaves the request counts alone, because the snapshot already includes r in them.
 func (s *bucketShare) restoreReserved(r *Reservation) {
 	b := s.bucket
 	b.inFlight += r.requestCount()

@@ -57,10 +57,11 @@ func TestListFiltersLimitsAndSortsByUtilization(t *testing.T) {
 	l.Cancel(open)
 	for filter, want := range map[[4]string]int{
 		{}: 8,
-		// Two limits of the tenant, and those of environment, account, policy and key_b.
+		// Six limits match this filter: two of the tenant, and one each of the environment, the account, the
+		// policy and key_b.
 		{"p", "test"}: 6,
 		{"p", "prod"}: 5,
-		// Two limits of the tenant, and those of the environments, policy and key_b.
+		// Six limits match this filter: two of the tenant, and those of the environments, the policy and key_b.
 		{"", "", "b"}:                  6,
 		{"other"}:                      3, // two limits of the tenant, and that of the policy
 		{"p", "prod", "a", "key_c"}:    4,

@@ -10,8 +10,8 @@ import (
 // firstCJKRune is the first code point of the scripts that are written without spaces (CJK).
 const firstCJKRune = 0x2e80
 
-// scanAtSign looks for a password in a URL or an email address around the "@" at offset at. It returns
-// the offset of the last byte that has been dealt with.
+// scanAtSign looks for a password in a URL or an email address around the "@" at offset at. It returns the offset
+// of the last byte that it has consumed; the search continues after it.
 func (f *finder) scanAtSign(at int) int {
 	m := f.masker
 	if m.secret != nil {
@@ -69,7 +69,8 @@ func isMailDomain(domain string) bool {
 	return true
 }
 
-// matchIP looks for an IP address that contains run. It ignores version numbers with four parts.
+// matchIP looks for an IP address that contains the sequence of digits run. It ignores version numbers with four
+// parts.
 func (f *finder) matchIP(run digitRun) (found match, ok bool) {
 	s, next := f.text, run.lastOffset+1
 	continues := next < len(s) && (s[next] == '.' || s[next] == ':' || isLetter(s[next]))

@@ -73,7 +73,7 @@ func TestPrecisionOfDetectorsOnIndependentCorpusIsAtLeast93Percent(t *testing.T)
 	}
 }
 
-// The heuristics were not tuned on these texts.
+// The prompt injection heuristics were not tuned on the texts of this corpus.
 func TestPrecisionOfInjectionOnIndependentCorpusIsAsDocumented(t *testing.T) {
 	masker := newMasker(manifest.Masking{Detectors: []string{manifest.Injection}})
 	found, all := map[bool]int{}, map[bool]int{}

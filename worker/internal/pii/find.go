@@ -32,17 +32,18 @@ func isLetter(c byte) bool   { return c|0x20-'a' < 26 }
 func isUpper(c byte) bool    { return c-'A' < 26 }
 func isWordByte(c byte) bool { return isDigit(c) || isLetter(c) || c == '_' }
 
-// finder runs the built-in detectors over one text.
+// finder searches one text for sensitive values with the built-in detectors, such as those for card numbers and
+// email addresses.
 type finder struct {
 	masker        *Masker
 	text          string
 	jsonFieldName string // name of the JSON member that holds the text
-	lastMatchEnd  int    // end of the latest match
+	lastMatchEnd  int    // offset in text at which the latest match ends
 	matches       []match
 }
 
-// run collects the matches, in order and without overlaps. It stops and returns false if the text
-// must be normalized first.
+// run searches the text and collects the sensitive values in f.matches, in order and without overlaps. It stops
+// and returns false at a non-ASCII digit, because such digits must be converted to ASCII first.
 func (f *finder) run() bool {
 	s := f.text
 	for i := 0; i < len(s); i++ {
@@ -84,7 +85,7 @@ func (f *finder) addMatch(found match) int {
 
 // digitRun is a maximal sequence of digits and the letters directly before it.
 type digitRun struct {
-	wordStart               int // offset of the first of those letters; equal to first if there are none
+	wordStart               int // offset of the first letter before the digits; firstOffset if there is none
 	firstOffset, lastOffset int // offsets of the first and the last digit
 }
 
@@ -124,7 +125,8 @@ func (f *finder) isShortLoneNumber(run digitRun) bool {
 	return !continues && !f.followsColon(run)
 }
 
-// followsColon reports whether run may be a later group of an IPv6 address.
+// followsColon reports whether the digits of run come after a colon, and so may be a group of an IPv6 address
+// other than the first.
 func (f *finder) followsColon(run digitRun) bool {
 	return run.wordStart > 0 && f.text[run.wordStart-1] == ':'
 }

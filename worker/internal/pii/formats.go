@@ -54,8 +54,8 @@ func (f *idFormat) prefixBounds() (minLetters, maxLetters, firstDigits int) {
 	return minLetters, maxLetters, firstDigits
 }
 
-// match compares the text at s[i] with the template. It returns the end of the value and its letters,
-// in uppercase, and digits. end is -1 if the text does not match.
+// match compares the text at s[i] with the format's template. It returns the end offset of the identifier, and the
+// identifier without punctuation and in uppercase. end is -1 if the text does not match.
 func (f *idFormat) match(s string, i int) (end int, value string) {
 	var buf [24]byte
 	kept := buf[:0]
@@ -113,7 +113,8 @@ func isSpanishDNI(v string) bool {
 	return "TRWAGMYFPDXBNJZSQVHLCKE"[digitsToNumber(digitsOf(v[:8]))%23] == v[8]
 }
 
-// isSpanishNIE checks a foreigner's number, which is a DNI with X, Y or Z for a leading 0, 1 or 2.
+// isSpanishNIE reports whether v is a valid Spanish identity number for foreigners (NIE). It has the format of a
+// citizen's number (DNI) with X, Y or Z for a leading 0, 1 or 2.
 func isSpanishNIE(v string) bool {
 	first := strings.IndexByte("XYZ", v[0])
 	return first >= 0 && isSpanishDNI("012"[first:first+1]+v[1:])

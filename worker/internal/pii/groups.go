@@ -27,7 +27,9 @@ func (g *digitGroups) read(s string, i, maxSeparators int) {
 		lengthBefore := g.numDigits
 		for ; i < len(s) && isDigit(s[i]); i++ {
 			if g.numDigits == maxDigits {
-				g.numDigits = lengthBefore // this group follows the value, like the expiry date of a card
+				// Drop this group: it is a separate number that follows the identifier, like the expiry date after
+				// a card number.
+				g.numDigits = lengthBefore
 				return
 			}
 			g.digits[g.numDigits] = s[i] - '0'

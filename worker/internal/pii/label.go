@@ -69,10 +69,11 @@ func (s *Session) labelResponse(response []byte) []byte {
 	return rawjson.Splice(response, edits)
 }
 
-// endsWithProse reports whether blocks is an array of content blocks whose last block has a prose text.
+// endsWithProse reports whether blocks is a JSON array of Anthropic content blocks whose last block is
+// natural-language text, as opposed to JSON or a tool call.
 func endsWithProse(blocks []byte) bool {
 	var last []byte
-	_ = rawjson.EachElement(blocks, func(block []byte) bool { // other types have no elements
+	_ = rawjson.EachElement(blocks, func(block []byte) bool { // fails for a non-array, which has no blocks
 		last = block
 		return true
 	})
@@ -80,8 +81,9 @@ func endsWithProse(blocks []byte) bool {
 	return startsProse(firstNonSpace(text))
 }
 
-// appendLabelBlock appends the AI-generated notice as a content block to a stream of Anthropic's API, if
-// messageDelta, the data of the next event, ends a turn of prose.
+// appendLabelBlock appends to out the events of a content block with the "AI-generated" notice, for a stream of
+// Anthropic's API. It does so only if messageDelta, the data of the next event, ends a message of natural-language
+// text.
 func (s *Session) appendLabelBlock(out, messageDelta []byte) []byte {
 	stopReason, _ := rawjson.String(rawjson.Find(rawjson.Find(messageDelta, "delta"), "stop_reason"))
 	if s.aiGeneratedLabel == "" || !s.stream.hasProse || !endsAnthropicTurn(stopReason) {

@@ -9,7 +9,8 @@ import (
 const (
 	// languageSampleBytes is how much of a text is used to guess its language.
 	languageSampleBytes = 4 << 10
-	// frequentWordScore is the score of a frequent word. A letter of a language's own script scores 1.
+	// frequentWordScore is the number of points that language detection awards for one of a language's frequent
+	// words. A letter of the language's own script earns 1 point.
 	frequentWordScore = 4
 	// minLanguageScore is the lowest score at which a language counts as recognized.
 	minLanguageScore = 3 * frequentWordScore

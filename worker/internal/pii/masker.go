@@ -28,7 +28,8 @@ type Masker struct {
 	inspectsResponses bool // a rule has an action for responses
 	hasFreeTextRules  bool // a rule has patterns, words or the injection detector
 
-	// The built-in detectors that need no table. Each is nil unless a rule enables it.
+	// These built-in detectors are hand-written, unlike those that the tables numberKinds and idFormats describe.
+	// Each is nil unless a rule enables it.
 	iban, ip, email, phone, secret, injection *detector
 
 	numberKindsByLength [maxDigits + 1][]enabledNumberKind          // by number of digits
@@ -37,7 +38,8 @@ type Masker struct {
 	wordsByFirstLetter  map[rune][]customWord                       // by lowercase first letter
 }
 
-// detector is an enabled detector, together with the actions that rules assign to its values.
+// detector represents one kind of sensitive value that is searched for, such as card numbers, together with the
+// actions (mask, block and so on) that the policies prescribe for it.
 type detector struct {
 	name    string
 	actions [2]action // what to do with a match in a prompt and in a response; indexed by direction
@@ -87,7 +89,7 @@ type enabledFormat struct {
 	minDigits int // minimum length of the first run of digits
 }
 
-// customWord is a word or phrase that a rule lists.
+// customWord is a word or phrase that a policy lists as sensitive.
 type customWord struct {
 	text     string
 	detector *detector

@@ -7,7 +7,8 @@ type numberKind struct {
 	detector             string // one of manifest.Detectors
 	description          string
 	minDigits, maxDigits int
-	isValid              func(digits []byte) bool // gets values from 0 to 9
+	// isValid verifies the number's checksum or structure. Each element of digits is a value from 0 to 9.
+	isValid func(digits []byte) bool
 	// keywords lists words, separated by spaces, one of which must precede the number. It is empty if
 	// the digits alone are distinctive enough.
 	keywords string
@@ -227,7 +228,8 @@ func isSwissAHV(d []byte) bool {
 	return digitsToNumber(d[:3]) == 756 && weightedSum(d, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1)%10 == 0
 }
 
-// isBelgianRegisterNumber tries both centuries: for births since 2000, the checksum covers a leading 2.
+// isBelgianRegisterNumber reports whether d is a valid Belgian national register number. It tries both centuries
+// of birth: for births since 2000, the checksum also covers an implied leading 2.
 func isBelgianRegisterNumber(d []byte) bool {
 	number, check := digitsToNumber(d[:9]), digitsToNumber(d[9:])
 	return startsWithDate(d) && (97-number%97 == check || 97-(2e9+number)%97 == check)

@@ -100,7 +100,8 @@ func isInternationalNumber(digits []byte, text string) bool {
 	return hasCallingCode(digits)
 }
 
-// isNationalNumber checks the digits of f.text[start:end], which has no plus sign.
+// isNationalNumber reports whether f.text[start:end], which has the given digits and no plus sign, looks like a
+// phone number.
 func (f *finder) isNationalNumber(digits []byte, start, end int) bool {
 	n := len(digits)
 	if n > 9 && digits[0] == 0 && digits[1] == 0 { // 00 in place of the plus sign

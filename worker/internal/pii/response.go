@@ -41,7 +41,7 @@ func (s *Session) maskValuesNewInResponse(text, field string) string {
 
 // streamState is the state of a Session while it processes an event stream.
 type streamState struct {
-	texts map[textID]*streamedText // the texts that have not ended
+	texts map[textID]*streamedText // the streamed texts (such as message content) that are not complete yet
 
 	// These fields are used only for Anthropic's API.
 	numContentBlocks int  // number of content blocks so far
@@ -50,7 +50,8 @@ type streamState struct {
 
 // textID identifies one of the texts that a stream delivers in deltas.
 type textID struct {
-	position string // the indexes of its choice, output item or tool call
+	// position holds the indexes that locate the text in the response: of its choice, output item or tool call.
+	position string
 	field    string // name of the member that carries its deltas; empty in the zero textID
 }
 
@@ -110,8 +111,9 @@ func isDelta(eventType, field string) bool {
 	return false
 }
 
-// appendUnmaskedEvent appends an event to out, preceded by the withheld parts of the texts that it ends.
-// raw is the unparsed event.
+// appendUnmaskedEvent restores the masked values in a stream event and appends the event to out. If the event ends
+// a text whose last characters were held back as a possible placeholder, it appends those first. raw is the
+// unparsed event.
 func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte {
 	eventType := typeOf(event.Data)
 	if eventType == "content_block_start" {
@@ -124,7 +126,8 @@ func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte 
 		out = s.appendLabelBlock(out, event.Data)
 	}
 	if strings.HasPrefix(eventType, "response.") && continued == (textID{}) {
-		data = s.labelResponse(data) // these events repeat complete texts
+		// These events repeat the complete text, which needs the AI-generated notice too.
+		data = s.labelResponse(data)
 	}
 
 	if bytes.Equal(data, event.Data) {
@@ -167,7 +170,8 @@ func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byt
 	return rawjson.Splice(data, edits), continued
 }
 
-// parseEventPosition returns the values of all indexes in an event's data, and whether it has a finish reason.
+// parseEventPosition returns the values of the index fields in a stream event's data, which tell to which choice,
+// output item or tool call the event belongs. finished reports whether the event has a finish reason.
 func parseEventPosition(data []byte) (position string, finished bool) {
 	rawjson.EachText(data, func(member []byte, start, end, _ int) {
 		isString := data[start] == '"'

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// topLevelDepth is the depth of a body's own fields. noTopLevel is for nested JSON, which has none.
+	// topLevelDepth is the JSON nesting depth of a request body's top-level fields. noTopLevel replaces it for
+	// JSON that is embedded in a string, where no field is a request parameter.
 	topLevelDepth = 1
 	noTopLevel    = 0
 

@@ -23,8 +23,9 @@ const maxPlaceholderBytes = 96
 // Session masks the sensitive values of one request and restores them in its response. It is not safe for
 // concurrent use. A nil Session leaves responses unchanged and has no values.
 type Session struct {
-	masker  *Masker
-	maskAll bool // mask every value, whatever its action; used for redaction
+	masker *Masker
+	// maskAll masks every sensitive value, even if its policy only flags it. Redaction uses this.
+	maskAll bool
 
 	placeholderByValue         map[string]string // empty for a sensitive value that stays unmasked in the prompt
 	valueByPlaceholder         map[string]string // the original text that each placeholder stands for
@@ -33,7 +34,7 @@ type Session struct {
 	placeholderNumberOffset    int               // added to each placeholder's number, to avoid those of earlier turns
 
 	requiresSelfHostedProvider bool
-	blockedBy                  *detector // the first detector whose value a policy blocks
+	blockedBy                  *detector // detector of the first value for which a policy blocks the request
 
 	aiGeneratedLabel string // line that is appended to prose in responses; see SetLabel
 	stream           streamState
@@ -196,8 +197,8 @@ func (s *Session) maskText(text, field string, dir direction) string {
 	return out.String()
 }
 
-// recordActions notes whether a match of the detector d blocks the request or restricts it to self-hosted
-// providers.
+// recordActions notes in the session whether the policy actions for a value that the detector d found require
+// blocking the request or restricting it to self-hosted providers.
 func (s *Session) recordActions(d *detector, actions action) {
 	if actions&actionRouteToSelfHosted != 0 {
 		s.requiresSelfHostedProvider = true

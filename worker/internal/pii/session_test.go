@@ -69,7 +69,8 @@ func TestSensitiveValuesAreFoundInNestedJSONAndFiles(t *testing.T) {
 			}
 		}
 	}
-	if matches := allDetectors().find("account 40817810099910004312", ""); len(matches) > 0 { // exactly maxDigits digits
+	// This account number has 20 digits, which is the most that the detectors consider (maxDigits).
+	if matches := allDetectors().find("account 40817810099910004312", ""); len(matches) > 0 {
 		t.Error(matches)
 	}
 	image := `{"a":{"data":"` + file("\x89PNG\r\n"+long) + `"}}`

@@ -12,9 +12,12 @@ import (
 // sensitive value.
 const maxWithheldValueBytes = 96
 
-// streamedText is the state of one text that arrives in deltas.
+// streamedText is the unmasking state of one text, such as a message's content, that a streamed response delivers
+// in pieces (deltas).
 type streamedText struct {
-	withheldText  string        // the withheld end, which may be the start of a placeholder or a value
+	// withheldText is the end of the text that has not been sent to the client, because it may be the start of a
+	// placeholder or of a sensitive value.
+	withheldText  string
 	precedingText string        // the keywordContextBytes before withheldText, for keyword detection
 	template      deltaTemplate // the text's latest event, which is copied to deliver withheldText
 	json          *jsonState    // set if the text is JSON, such as the arguments of a tool call
@@ -24,7 +27,8 @@ type streamedText struct {
 	ended        bool
 }
 
-// deltaTemplate is the data of an event in which the delta at data[start:end] can be replaced.
+// deltaTemplate is the data of a stream event, kept so that a copy with different text can be sent. The event's
+// piece of text (its delta) is at data[start:end].
 type deltaTemplate struct {
 	data       []byte
 	start, end int
@@ -78,7 +82,8 @@ func (s *Session) stablePrefixLen(t *streamedText) int {
 	for n > earliest && mayBeInSensitiveValue(text, n-1) {
 		n--
 	}
-	if s.masker.hasFreeTextRules { // a custom value can contain any character
+	// A policy's custom pattern or word can match any character, so any trailing text may start a sensitive value.
+	if s.masker.hasFreeTextRules {
 		n = min(n, earliest)
 	}
 	for n > 0 && n < len(text) && !utf8.RuneStart(text[n]) {

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// flowID identifies the waiters with the same key and priority.
+// flowID identifies a flow: the queued requests that have the same fairness key, such as an API key, and the same
+// priority.
 type flowID struct {
 	key      string
 	priority int
@@ -19,7 +20,7 @@ type flow struct {
 	head, tail     *waiter
 	numWaiters     int
 	roundRobinTurn uint64 // round-robin position, incremented on each admission; lower goes first
-	agedPriority   int    // priority including aging, computed for the current dispatch
+	agedPriority   int    // priority raised by waiting time; recomputed on each pass over the queue
 }
 
 // waiter is a caller that is blocked in Enter.
@@ -31,10 +32,12 @@ type waiter struct {
 	result     chan error // receives the result, exactly once, when the waiter is removed
 
 	// Guarded by Queue.mu.
-	flow              *flow // nil once the waiter has been removed
-	prev, next        *waiter
-	arrivalSeq        uint64 // position in the order of arrival at the queue
-	blocked           bool   // admission was tried and must wait; resource and blocksAllRequests say why
+	flow       *flow // nil once the waiter has been removed
+	prev, next *waiter
+	arrivalSeq uint64 // position in the order of arrival at the queue
+	// blocked is true if admission was tried and the request must wait. blockingResource and blocksAllRequests say
+	// why.
+	blocked           bool
 	blockingResource  Resource
 	blocksAllRequests bool
 	retryAt           time.Time // when elapsed time alone may unblock the waiter; zero means never
@@ -106,9 +109,9 @@ func (q *Queue) agedPriorityOf(f *flow, now time.Time) int {
 	return f.id.priority + int(now.Sub(f.head.enqueuedAt)/q.cfg.AgeStep)
 }
 
-// mustQueue reports whether a new request has to queue without an attempt. That is the case if its
-// flow already has waiters, or if a waiter of at least its priority is blocked on one of its resources
-// and may not be overtaken.
+// mustQueue reports whether a new request has to join the queue without first trying to get admitted. That is the
+// case if requests with its key and priority are already waiting, or if a waiter of at least its priority is
+// blocked on one of its resources and may not be overtaken.
 func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	if q.flows[flowID{t.Key, t.Priority}] != nil {
 		return true
@@ -123,9 +126,9 @@ func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	return false
 }
 
-// makeRoom evicts the newest waiter of the longest flow in favor of a request with a shorter flow, so
-// that one key cannot fill the queue. It never evicts a waiter of higher priority. It reports whether
-// it evicted a waiter.
+// makeRoom frees a place in a full queue for the request t. It evicts the newest waiter of the longest flow (the
+// waiters with one key and priority) if t's own flow is shorter, so that one key cannot fill the queue. It never
+// evicts a waiter of higher priority. It reports whether it evicted a waiter.
 func (q *Queue) makeRoom(t *Ticket) bool {
 	own := 0
 	if f := q.flows[flowID{t.Key, t.Priority}]; f != nil {
@@ -144,8 +147,8 @@ func (q *Queue) makeRoom(t *Ticket) bool {
 	return true
 }
 
-// isEvictedBefore reports whether f should lose a waiter rather than other: the longer flow does, or else
-// the flow with the newest waiter.
+// isEvictedBefore reports whether a full queue should evict a waiting request from f rather than from other. It
+// prefers the flow with more waiters and, in a tie, the one whose last waiter arrived later.
 func (f *flow) isEvictedBefore(other *flow) bool {
 	if f.numWaiters != other.numWaiters {
 		return f.numWaiters > other.numWaiters
@@ -153,7 +156,7 @@ func (f *flow) isEvictedBefore(other *flow) bool {
 	return f.tail.arrivalSeq > other.tail.arrivalSeq
 }
 
-// dispatch runs the attempts of the waiters in order of precedence, until all remaining waiters are
+// dispatch tries to admit the waiting requests in order of priority and fairness, until all that remain are
 // blocked. The caller must hold q.mu.
 func (q *Queue) dispatch() {
 	if q.numWaiters == 0 {
@@ -172,7 +175,8 @@ func (q *Queue) dispatch() {
 		f := order[0]
 		w := f.head
 		if w.isCanceledOrExpired(now) {
-			w.retryAt = time.Time{} // no timer is needed: the waiter's removal triggers the next dispatch
+			// No timer is needed, because the queue is checked again when this waiter removes itself.
+			w.retryAt = time.Time{}
 			heap.Pop(&order)
 			continue
 		}
@@ -211,12 +215,15 @@ func (w *waiter) isCanceledOrExpired(now time.Time) bool {
 	}
 }
 
-// skipFlowsNeeding removes the flows that need the given resource from the current dispatch.
+// skipFlowsNeeding removes from the heap the flows (lists of waiters) that need the given blocked resource, so
+// that the current pass over the queue does not try to admit them.
 func (h *flowHeap) skipFlowsNeeding(resource Resource) {
 	rest := (*h)[:0]
 	for _, f := range *h {
 		if f.head.ticket.needs(resource) {
-			f.head.retryAt = time.Time{} // the waiter that blocks it triggers the next dispatch
+			// No timer is needed, because the queue is checked again when the waiter ahead of this one can
+			// proceed.
+			f.head.retryAt = time.Time{}
 		} else {
 			rest = append(rest, f)
 		}
@@ -236,7 +243,8 @@ func (q *Queue) scheduleNextDispatch() {
 	q.scheduleDispatch(next)
 }
 
-// flowHeap orders flows by rank, then by round-robin turn, then by arrival.
+// flowHeap orders flows (lists of waiters with the same key and priority) by their priority including aging, then
+// by round-robin turn, then by arrival.
 type flowHeap []*flow
 
 func (h flowHeap) Len() int      { return len(h) }

@@ -42,7 +42,7 @@ type Ticket struct {
 // Outcome tells whether an attempt admitted the request, refused it or has to be repeated later.
 type Outcome uint8
 
-// The outcomes of an attempt.
+// The outcomes of an attempt to admit a request.
 const (
 	Wait Outcome = iota
 	Admit
@@ -72,7 +72,7 @@ type Queue struct {
 	flows          map[flowID]*flow
 	lastServedTurn uint64  // round-robin turn of the most recently served flow
 	lastArrivalSeq uint64  // arrival sequence number of the most recent waiter
-	scratchFlows   []*flow // reusable buffer of dispatch
+	scratchFlows   []*flow // buffer that the dispatch method reuses to avoid allocations
 	timer          *time.Timer
 	timerDeadline  time.Time // when timer fires; zero if it is not set
 }
@@ -174,8 +174,8 @@ func (q *Queue) leave(w *waiter, cause error) error {
 	return <-w.result
 }
 
-// Notify retries the waiters. Call it whenever capacity may have become available: after a settlement,
-// a cancellation or a change of limits. Without waiters it costs one atomic load.
+// Notify tries again to admit the waiting requests. Call it whenever capacity may have become available: after a
+// request has ended or was canceled, or the limits have changed. Without waiters it costs one atomic load.
 func (q *Queue) Notify() {
 	if q.activeCallers.Load() == 0 {
 		return
@@ -207,7 +207,8 @@ func (q *Queue) Close() {
 	}
 }
 
-// scheduleDispatch ensures that a dispatch runs no later than t, unless t is zero. The caller must hold q.mu.
+// scheduleDispatch ensures that the queue tries to admit its waiters again no later than t, unless t is zero. The
+// caller must hold q.mu.
 func (q *Queue) scheduleDispatch(t time.Time) {
 	alreadyScheduled := !q.timerDeadline.IsZero() && !t.Before(q.timerDeadline)
 	if t.IsZero() || q.closed || alreadyScheduled {

@@ -84,7 +84,7 @@ func (w *waiterGroup) enter(t queue.Ticket, try func() queue.Decision) {
 	synctest.Wait()
 }
 
-// drain releases one unit at a time until the queue is empty.
+// drain releases the semaphore s one unit at a time, until no request waits in the queue.
 func (w *waiterGroup) drain(s *semaphore) {
 	for w.q.Len() > 0 {
 		s.release(1)

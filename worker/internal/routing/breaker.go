@@ -39,10 +39,11 @@ func (t *Target) hostBreakerID() breakerID {
 
 // breaker is the circuit breaker of a model, a host or a credential. Router.mu guards its fields.
 type breaker struct {
-	openedAt       time.Time     // start of the cooldown
-	openUntil      time.Time     // end of the cooldown; zero if the breaker is closed
-	cooldown       time.Duration // length of the cooldown before jitter
-	probingRequest *Selection    // the request that is probing after the cooldown, or nil
+	openedAt  time.Time     // start of the cooldown
+	openUntil time.Time     // end of the cooldown; zero if the breaker is closed
+	cooldown  time.Duration // length of the cooldown before jitter
+	// probingRequest is the single trial request that tests the target after the cooldown, or nil.
+	probingRequest *Selection
 	lastSuccess    time.Time
 
 	// Moving averages of the time to a complete response, and to the first event of a stream.
@@ -178,7 +179,8 @@ func (r *Router) openFor(id breakerID, d time.Duration) {
 	r.notifyChanged()
 }
 
-// RecordOverrun records that t charged more than was reserved.
+// RecordOverrun counts a response from t that cost more than the gateway had reserved for it from the tenant's
+// limits.
 func (r *Router) RecordOverrun(t *Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

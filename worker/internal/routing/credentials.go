@@ -11,7 +11,8 @@ import (
 // rejectedCredentialCooldown is the cooldown of a credential that the provider rejects or that has no credit.
 const rejectedCredentialCooldown = 5 * time.Minute
 
-// credentialBreakerID returns the breaker ID of a provider's credential. Status lists it like a model.
+// credentialBreakerID returns the ID of the circuit breaker of the provider's credential with the given index.
+// Router.Status lists that breaker as if the credential were a model.
 func credentialBreakerID(p *control.Provider, index int) breakerID {
 	return breakerID{provider: p.Name, baseURL: p.BaseURL, model: "credential " + strconv.Itoa(index+1)}
 }

@@ -44,7 +44,8 @@ type Request struct {
 	Fields []scan.Field // top-level fields of Body
 }
 
-// routePosition identifies a target by its position in a route.
+// routeTargetID identifies a target (a provider's model) by the name of its route and its index in that route's
+// list of targets.
 type routePosition struct {
 	route    string
 	position int
@@ -60,7 +61,7 @@ type fastestTargetKey struct {
 // fastestTargetState is the state of a route that prefers its fastest target.
 type fastestTargetState struct {
 	numRequests     int // number of requests so far
-	fastestPosition int // position of the fastest target
+	fastestPosition int // index of the fastest target in the route's list of targets
 }
 
 // Rank applies the route's load balancing strategy to the available candidates; Sort then orders
@@ -152,8 +153,9 @@ func (r *Router) conversationID(req Request) (id uint64, continued bool) {
 	return maphash.Bytes(r.seed, append([]byte(req.Key), identity...)), continued
 }
 
-// pickFastestLocked ranks the targets by their average latency and returns the fastest. At the
-// start of every requestsPerLatencyMeasurement it returns each target once instead, to measure it.
+// pickFastestLocked ranks the targets by their average latency and returns the fastest. Once in every
+// requestsPerLatencyMeasurement requests, it returns each target in turn instead, so that all latencies stay up to
+// date.
 func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
 	id := fastestTargetKey{req.Route, req.Stream}
 	state := r.fastestTargets[id]

@@ -130,7 +130,7 @@ func (r *Router) Status() []control.TargetStatus {
 	return statuses[:min(len(statuses), control.MaxTargets)]
 }
 
-// compareStatus sorts serving targets last, and otherwise by name.
+// compareStatus sorts targets with an open circuit breaker before healthy ones, and otherwise by name.
 func compareStatus(x, y control.TargetStatus) int {
 	xServing, yServing := x.State == control.TargetServing, y.State == control.TargetServing
 	switch {

@@ -91,7 +91,8 @@ func (s *Selection) unavailableUntilLocked(t *Target, now time.Time) (until time
 	return until
 }
 
-// Release gives up the request's unfinished probes, so that other requests can take them over.
+// Release is called when the request ends. If the request was the trial request of a half-open circuit breaker and
+// got no result, Release lets another request take over that role.
 func (s *Selection) Release() {
 	if !s.probing {
 		return

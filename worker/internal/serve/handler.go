@@ -93,7 +93,8 @@ func newCallRequest(r *http.Request, meta control.RequestMeta, endpoint bulkhead
 		GatewayTrace:   control.ParseTraceContext(r.Header.Get(control.HeaderTrace)),
 	}
 	if in.Method == http.MethodHead {
-		in.Method = http.MethodGet // net/http drops the body of the response
+		// HEAD is served like GET, and net/http drops the body of the response.
+		in.Method = http.MethodGet
 	}
 	if retries := r.Header.Get("X-Stainless-Retry-Count"); retries != "" { // sent by OpenAI's and Anthropic's SDKs
 		if n, err := strconv.Atoi(retries); err == nil && n > 0 {

@@ -66,7 +66,8 @@ type tokenRatio struct {
 	updatedAt time.Time
 }
 
-// promptClass groups prompts that are expected to have a similar ratio.
+// promptClass groups prompts that are expected to have a similar ratio of provider-reported tokens to estimated
+// tokens.
 type promptClass struct {
 	provider, model       string
 	tokenCountBitLen      int  // size class: the bit length of the estimated token count

@@ -42,7 +42,7 @@ func TestUpperBoundOfPromptTokensAdaptsToCountsReportedByProvider(t *testing.T) 
 	}
 	wantBound("after many lower counts", text(250_500), 62_625, 80_000)
 
-	e.Observe(first, 1<<40, now) // no limit would admit this prompt again
+	e.Observe(first, 1<<40, now) // an absurd token count, with which no limit would admit this prompt again
 	now = now.Add(learnedRatioTTL + 1)
 	wantBound("a wrong report expires", first, 62_500, 130_000)
 

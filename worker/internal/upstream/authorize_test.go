@@ -91,7 +91,8 @@ func TestAWSRequestsAreSignedForTheirServiceAndRegion(t *testing.T) {
 	}
 }
 
-// namedDialer maps host names of the broker to addresses, and denies all other names.
+// namedDialer is a fake egress broker. It maps the names that the worker may dial to network addresses, and denies
+// all other names.
 type namedDialer map[string]string
 
 func (h namedDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
@@ -101,7 +102,7 @@ func (h namedDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", h[name])
 }
 
-// The token endpoint is reached over a separate connection from the broker.
+// The OAuth token endpoint is dialed through the egress broker too, over a different connection than the provider.
 func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -160,7 +161,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 		if got, err := send(); got != "Bearer t2" || err != nil {
 			t.Errorf("%s: while it is renewed: %q, %v", auth, got, err)
 		}
-		_, _, _ = source.flight.Do("", func() (any, error) { return nil, nil }) // waits for the exchange
+		_, _, _ = source.flight.Do("", func() (any, error) { return nil, nil }) // waits for the token renewal
 		if got, err := send(); got != "Bearer t3" || err != nil || exchanges.Load() != 3 {
 			t.Errorf("%s: renewed: %q, %v after %d exchanges", auth, got, err, exchanges.Load())
 		}

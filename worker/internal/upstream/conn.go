@@ -33,7 +33,8 @@ func (c *leasedConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// requestConn is the use of a connection by one request.
+// requestConn is a connection as one request sees it. It remembers how much had been written before, to tell
+// whether any byte of this request was sent.
 type requestConn struct {
 	conn               *leasedConn
 	tlsConn            net.Conn // wraps conn; nil without TLS

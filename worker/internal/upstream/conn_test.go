@@ -31,7 +31,8 @@ func (l *expiringLease) Check() error {
 	return nil
 }
 
-// leaseLosingDialer loses the lease while it dials.
+// leaseLosingDialer is a Dialer that makes the node's lease (its permission to serve requests) expire while it
+// connects.
 type leaseLosingDialer struct {
 	*fixedDialer
 	lease *expiringLease
@@ -75,7 +76,8 @@ func TestNothingIsSentIfNodeLeaseExpiresJustBeforeWriting(t *testing.T) {
 func TestLeaseLostDuringUploadCountsAsNotSent(t *testing.T) {
 	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })
 	l := &expiringLease{}
-	l.checksLeft.Store(3) // enough for Send and the headers, but not for the whole body
+	// The lease stays valid for the checks in Send and before the headers, but expires during the body.
+	l.checksLeft.Store(3)
 	pool := New(d, l, nil)
 	defer pool.Close()
 	r := &provider.Request{Path: "/x", Body: bytes.Repeat([]byte("x"), 1<<20)}

@@ -30,7 +30,8 @@ func (e *redactedError) Unwrap() error { return e.err }
 // redact wraps err in an error whose text contains nothing from the provider.
 func redact(err error) error { return &redactedError{text: describeError(err), err: err} }
 
-// describeError returns a fixed description of err, in which "it" refers to the provider.
+// describeError returns a description of err that quotes nothing from the provider. The description calls the
+// provider "it", as in "it refuses the TLS handshake".
 func describeError(err error) string {
 	var (
 		clientErr    *bulkhead.Error

@@ -338,7 +338,8 @@ func TestSendWrapsTheDialError(t *testing.T) {
 	}
 }
 
-// Removing any one of the three settings must make the handshake fail before anything is sent.
+// Removing any one of the provider's CA, server name and client certificate must make the TLS handshake fail
+// before anything is sent.
 func TestProviderUsesItsOwnCANameAndClientCertificate(t *testing.T) {
 	asked := atomic.Int64{}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { asked.Add(1); io.WriteString(w, "ok") }))
