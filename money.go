@@ -50,7 +50,7 @@ func (m Money) Append(dst []byte) []byte {
 		dst, n = append(dst, '-'), -n
 	}
 	dst = strconv.AppendUint(dst, n/picosPerCurrencyUnit, 10)
-	frac := strconv.AppendUint(nil, n%picosPerCurrencyUnit+picosPerCurrencyUnit, 10) // a leading 1 keeps the zeros
+	frac := strconv.AppendUint(nil, n%picosPerCurrencyUnit+picosPerCurrencyUnit, 10) // the added 1 preserves leading zeros
 	end := len(frac)
 	for end > 3 && frac[end-1] == '0' {
 		end--

@@ -40,7 +40,8 @@ func TestMoneyParsesAndFormatsExactly(t *testing.T) {
 	}
 }
 
-// Money has fast paths for parsing and formatting, which must agree with those of Total.
+// The 64-bit Money type has fast paths for parsing and formatting. They must give the same results as the
+// general code of Total, the 128-bit type for sums of money.
 func TestMoneyParsesAndFormatsLikeThe128BitTotalType(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := bulkhead.Money(rapid.Int64().Draw(t, "pico"))

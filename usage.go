@@ -124,7 +124,8 @@ func (u *Usage) Add(v Usage) {
 	}
 }
 
-// Collapsed returns u reduced to the five basic token classes. The tokens of every other class
+// Collapsed returns u reduced to the five basic token classes: input, cache read, cache write, output and
+// reasoning. The tokens of every other class
 // are added to its PriceFallback, and non-token units are dropped.
 func (u Usage) Collapsed() Usage {
 	for c := Class(NumClasses - 1); c > ClassReasoning; c-- {

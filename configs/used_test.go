@@ -89,7 +89,7 @@ func listPackages(t *testing.T, dir string) map[string]listedPackage {
 	return packages
 }
 
-// collectFieldReads adds every struct field that file reads to read, as "PKGPATH.Type.Field". If
+// collectFieldReads records each struct field that file reads in the set read, as "PKGPATH.Type.Field". If
 // skipValidation is set, it ignores functions that validate a configuration or fill in defaults.
 func collectFieldReads(file *ast.File, info *types.Info, skipValidation bool, read map[string]bool) {
 	assigned := map[ast.Expr]bool{}
@@ -110,7 +110,8 @@ func collectFieldReads(file *ast.File, info *types.Info, skipValidation bool, re
 	})
 }
 
-// markSelectedFieldAsRead adds the field that sel selects to read, along with the embedded fields that lead to it.
+// markSelectedFieldAsRead records in the set named read the struct field that the selector expression sel
+// accesses, along with the embedded fields that lead to it.
 func markSelectedFieldAsRead(sel *types.Selection, read map[string]bool) {
 	typ := sel.Recv()
 	for _, index := range sel.Index() {
@@ -129,7 +130,7 @@ func isValidationOrDefaultsFunc(fn *ast.FuncDecl) bool {
 	return !fn.Name.IsExported() || fn.Name.Name == "Validate"
 }
 
-// settingPaths returns the YAML path of every field below typ, keyed like collectFieldReads does.
+// settingPaths returns the YAML path of every field below typ, keyed by "PKGPATH.Type.Field".
 func settingPaths(typ reflect.Type, prefix string) map[string]string {
 	for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice || typ.Kind() == reflect.Map {
 		typ = typ.Elem()

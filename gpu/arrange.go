@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// placementSearch finds placements for several requests at once while moving at most moveLimit existing slices.
+// placementSearch finds GPU positions for several requested slices (tenants' shares of a GPU) at once,
+// while moving at most moveLimit existing slices.
 //
 // It is a dynamic program over the GPUs. Slices of the same kind are interchangeable, so a state is
 // only the number of slices of each kind that still need a placement. After each GPU, the search
@@ -14,13 +15,14 @@ type placementSearch struct {
 	moveLimit        int
 	exclusiveTenants map[string]bool // tenants with an exclusive slice; the slices of all other tenants are interchangeable
 	sliceKinds       []Request       // one request for each group of interchangeable slices
-	countByKind      []int           // number of requested slices of each kind
+	countByKind      []int           // number of requested GPU slices for each element of sliceKinds
 }
 
-// partialPlan holds the changes on one GPU and links to the plan for the GPUs before it.
+// partialPlan is one step in the search for GPU positions, which visits a node's GPUs in order. It holds
+// the slices (shares of a GPU) to add to and move off one GPU, and links to the step for the previous GPU.
 type partialPlan struct {
 	// unplacedByKind is the number of slices of each kind that still need a placement. A negative number
-	// counts placements that are reserved for slices that later GPUs give up.
+	// counts positions that are reserved for existing slices that will move here from GPUs not yet visited.
 	unplacedByKind []int
 
 	slicesMovedAway []Allocation // slices that move off this GPU
@@ -36,7 +38,8 @@ type slot struct {
 	placement SlicePlacement
 }
 
-// placeAllWithMoveLimit finds placements for all requests together, moving at most limit existing slices.
+// placeAllWithMoveLimit finds GPU positions for all requests together. To make room, it may relocate at
+// most limit existing slices (tenants' shares of a GPU).
 func (n *node) placeAllWithMoveLimit(wants []Request, limit int) (Arrangement, bool) {
 	all := slices.Clone(wants)
 	for _, c := range n.gpus {
@@ -67,7 +70,8 @@ func (n *node) placeAllWithMoveLimit(wants []Request, limit int) (Arrangement, b
 	return Arrangement{}, false
 }
 
-// collectSliceKinds fills s.exclusiveTenants and s.sliceKinds from all requested and existing slices.
+// collectSliceKinds groups all requested and existing GPU slices into kinds, whose members are
+// interchangeable, and stores those in s.sliceKinds. It also notes which tenants need a GPU to themselves.
 func (s *placementSearch) collectSliceKinds(all []Request) {
 	for _, w := range all {
 		s.exclusiveTenants[w.Tenant] = s.exclusiveTenants[w.Tenant] || w.Exclusive
@@ -88,7 +92,8 @@ func (s *placementSearch) sliceKindOf(w Request) Request {
 	return w
 }
 
-// kindIndex returns the index of w's kind in s.sliceKinds, or -1.
+// kindIndex returns the index in s.sliceKinds of the group of interchangeable GPU slices to which the
+// request w belongs, or -1.
 func (s *placementSearch) kindIndex(w Request) int {
 	return slices.Index(s.sliceKinds, s.sliceKindOf(w))
 }
@@ -162,7 +167,8 @@ func countUnrequestedPlacements(open, wants []int) (n int) {
 	return n
 }
 
-// extendPlans combines each plan with each change on the next GPU and returns, for each distinct set of
+// extendPlans advances the search for GPU positions by one GPU. It combines each plan for the earlier GPUs
+// with each possible change (steps) on the next GPU and returns, for each distinct set of
 // still unplaced slices, the combination with the fewest moves.
 func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPlan {
 	next, none := planSet{indexByState: map[string]int{}}, make([]int, len(s.sliceKinds))
@@ -193,7 +199,8 @@ type planSet struct {
 	indexByState map[string]int // index into plans, keyed by a plan's encoded counts of unplaced slices
 }
 
-// add inserts w, unless the set has a plan that leaves the same slices unplaced and needs no more moves.
+// add inserts the plan w, unless the set has one that is at least as good: a plan that leaves the same GPU
+// slices without a position and relocates no more existing slices than w.
 func (t *planSet) add(w *partialPlan) {
 	var key []byte
 	for _, n := range w.unplacedByKind {
@@ -209,7 +216,8 @@ func (t *planSet) add(w *partialPlan) {
 	}
 }
 
-// buildArrangement follows the complete plan w back through the GPUs and assigns its placements to slices.
+// buildArrangement converts the search result w, a linked list with one step per GPU, to an Arrangement.
+// It gives each position that w has reserved to a request in wants or to an existing slice that must move.
 func (s *placementSearch) buildArrangement(w *partialPlan, wants []Request) (a Arrangement) {
 	free := make([][]SlicePlacement, len(s.sliceKinds))
 	var leave []Allocation

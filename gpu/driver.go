@@ -56,6 +56,6 @@ type Event struct {
 	GPU     string `json:"gpu"`               // UUID of the GPU
 	XID     int    `json:"xid,omitempty"`     // NVIDIA's error number; 0 if the event is not an error
 	Changed bool   `json:"changed,omitempty"` // some program changed the GPU's MIG mode or instances
-	Fatal   bool   `json:"fatal,omitempty"`   // all slices on the GPU are lost
+	Fatal   bool   `json:"fatal,omitempty"`   // the GPU has become unusable for every model server on it
 	Detail  string `json:"detail,omitempty"`
 }

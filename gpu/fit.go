@@ -22,7 +22,8 @@ type Allocation struct {
 	SlicePlacement
 }
 
-// Fit returns a placement for want on a node with the allocations taken. It ignores an existing
+// Fit chooses the GPU and the position on it for the request want. inv describes the node's hardware, and
+// taken lists the shares of it that are already allocated to tenants' claims. Fit ignores an existing
 // allocation of the same claim, and avoids MIG instances that belong to no claim. Among the free
 // placements it picks the one that leaves the most others possible. The error is a *[FitError].
 func Fit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, error) {

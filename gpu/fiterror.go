@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// FitError explains why a request has no placement on a node.
+// FitError explains why a node has no room for a request for CPU, memory and GPU.
 type FitError struct {
 	Reason    string // such as "no GPU has room for 1g.18gb"
-	Remedy    string // such as "would fit after scoring of tenant fraud moved"; may be empty
-	Permanent bool   // the request would not fit even if the node had no slices
+	Remedy    string // what would make room, such as moving another tenant's slice; may be empty
+	Permanent bool   // the request would not fit even if nothing were allocated on the node
 }
 
 // Error implements error.
@@ -55,7 +55,7 @@ func (n *node) explainFailure(w Request) *FitError {
 }
 
 // fewestAllocationsBlocking returns the smallest set of allocations whose removal would make room for w. It
-// returns nil if every placement is also blocked by an instance that belongs to no claim.
+// returns nil if every position is also blocked by a MIG instance that no tenant owns.
 func (n *node) fewestAllocationsBlocking(w Request) (fewest []Allocation) {
 	for _, c := range n.gpus {
 		for _, p := range c.placementsFor(w) {

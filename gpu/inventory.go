@@ -22,7 +22,7 @@ type Device struct {
 	Minor       int        `json:"minor"` // the N in /dev/nvidiaN
 	MemoryBytes int64      `json:"memory_bytes"`
 	MIG         bool       `json:"mig"`               // MIG mode is on; otherwise the GPU is allocated only as a whole
-	Fault       string     `json:"fault,omitempty"`   // why the GPU accepts no new slice; empty if it is healthy
+	Fault       string     `json:"fault,omitempty"`   // why the GPU cannot be allocated; empty if it is healthy
 	Compute     int        `json:"compute,omitempty"` // total number of MIG compute slices: 7 or 4
 	Memory      int        `json:"memory,omitempty"`  // total number of MIG memory slices: 8 or 4
 	Profiles    []Profile  `json:"profiles,omitempty"`
@@ -46,7 +46,7 @@ type SlicePlacement struct {
 	Resources
 	GPU     string `json:"gpu,omitempty"`     // UUID of the GPU; empty if the slice has none
 	Profile string `json:"profile,omitempty"` // name of the MIG profile; empty for a whole GPU
-	ID      int    `json:"id,omitempty"`      // Profile.ID of that profile
+	ID      int    `json:"id,omitempty"`      // ID of the MIG profile (Profile.ID)
 	Start   int    `json:"start,omitempty"`   // index of the first memory slice
 	Size    int    `json:"size,omitempty"`    // number of memory slices; 0 for a whole GPU
 }

@@ -18,7 +18,7 @@ type slot struct {
 	memoryMask uint8 // bit set of memory slices
 }
 
-// referenceSlots lists the placements by hand, so that it shares no arithmetic with the code under
+// referenceSlots lists MIG instance positions by hand, so that it shares no arithmetic with the code under
 // test.
 var referenceSlots = [...]slot{
 	{"1g.18gb", 0, 0, 0b0000_0001}, {"1g.18gb", 0, 1, 0b0000_0010}, {"1g.18gb", 0, 2, 0b0000_0100}, {"1g.18gb", 0, 3, 0b0000_1000},
@@ -57,7 +57,8 @@ type layout struct {
 	slots      []slot
 }
 
-// countFreeSlots returns the number of placements that do not overlap the given memory slices.
+// countFreeSlots returns how many of the possible MIG instance positions do not overlap the occupied GPU
+// memory slices in the bit set memory.
 func countFreeSlots(memory uint8) (n int) {
 	for _, s := range referenceSlots {
 		if memory&s.memoryMask == 0 {
@@ -91,7 +92,7 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 		if inv, err = sim.Inventory(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// The reference model does not include the profile with media engines.
+		// Remove the MIG profile with media engines (ID 7), which the hand-written referenceSlots lacks.
 		inv.GPUs[0].Profiles = slices.DeleteFunc(slices.Clone(inv.GPUs[0].Profiles), func(p gpu.Profile) bool { return p.ID == 7 })
 
 		leastBlocked := map[string]int{} // fewest blocked placements for each profile

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// node is a node's inventory together with its allocations.
+// node holds one machine's CPU, memory and GPUs, and the shares of them that are allocated to tenants.
 type node struct {
 	inv              Inventory
 	freeCPUAndMemory Resources // CPU and memory that are not allocated
 	gpus             []gpuState
 }
 
-// gpuState is a GPU together with its allocations. A MIG instance that belongs to no claim appears
+// gpuState is a GPU together with the parts of it that are in use. A MIG instance that no tenant owns appears
 // as an allocation with an empty Claim.
 type gpuState struct {
 	*Device
@@ -50,7 +50,7 @@ func unclaimedInstances(c *Device, taken []Allocation) (on []Allocation) {
 	return on
 }
 
-// allocate adds t to the node.
+// allocate records that the CPU, memory and GPU position of t are in use on the node.
 func (n *node) allocate(t Allocation) {
 	n.freeCPUAndMemory.CPUMilli -= t.CPUMilli
 	n.freeCPUAndMemory.MemoryBytes -= t.MemoryBytes
@@ -82,7 +82,7 @@ func (n *node) hasHostResources(wants ...Request) bool {
 // needsGPU reports whether the request asks for a MIG instance or a whole GPU.
 func (w *Request) needsGPU() bool { return w.Profile != "" || w.VRAM != 0 || w.Whole }
 
-// placementsFor returns the placements that w could have if the GPU were empty.
+// placementsFor returns the positions on the GPU that would satisfy the request w if the GPU were empty.
 func (c *Device) placementsFor(w Request) (all []SlicePlacement) {
 	if w.Whole {
 		if c.MIG {
@@ -116,7 +116,7 @@ func (c *Device) pickProfile(w Request) (best *Profile) {
 	return best
 }
 
-// freePlacements returns the placements that w could have on the GPU now.
+// freePlacements returns the positions on the GPU that satisfy the request w and are still free.
 func (c *gpuState) freePlacements(w Request) []SlicePlacement {
 	if c.Fault != "" {
 		return nil
@@ -191,7 +191,8 @@ func (w *Request) allocationAt(p SlicePlacement) Allocation {
 	return Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p}
 }
 
-// asRequest returns a request for a slice like t, which is used to place t somewhere else.
+// asRequest returns a request for the same resources that the allocation t holds. The planner uses it to
+// find another GPU position for t.
 func (t *Allocation) asRequest() Request {
 	return Request{
 		Tenant:    t.Tenant,

@@ -11,7 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// bruteForce is a reference planner that tries every combination.
+// bruteForce places MIG instances on GPUs by trying every combination of positions. Tests compare the
+// results of gpu.Plan with it.
 type bruteForce struct {
 	gpus        []gpu.Device
 	allocations []gpu.Allocation
@@ -36,7 +37,7 @@ func (n *bruteForce) hasRoom(w gpu.Request, device gpu.Device, p gpu.Profile, st
 	return used&mask(start, p.Size) == 0 && same < p.Max
 }
 
-// freePlacements returns all placements that w could have.
+// freePlacements returns all free GPU positions that satisfy the request w.
 func (n *bruteForce) freePlacements(w gpu.Request) (free []gpu.SlicePlacement) {
 	for _, c := range n.gpus {
 		for _, p := range c.Profiles {
@@ -64,7 +65,7 @@ func (n *bruteForce) fits(wants []gpu.Request) bool {
 	return false
 }
 
-// fewestMoves returns the smallest number of slices that must move before wants fit, or -1 if that
+// fewestMoves returns how many existing MIG instances must at least move for wants to fit, or -1 if that
 // exceeds three.
 func fewestMoves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request) int {
 	best := -1
@@ -84,7 +85,8 @@ func fewestMoves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request)
 	return best
 }
 
-// Plan finds an arrangement whenever one exists, with the minimal number of moves.
+// Plan must find GPU positions for all requests whenever that is possible, and must relocate as few
+// existing MIG instances as a brute-force search does.
 func TestPlanMatchesBruteForceSearch(t *testing.T) {
 	found := map[int]int{}
 	rapid.Check(t, func(t *rapid.T) {
@@ -120,7 +122,8 @@ func TestPlanMatchesBruteForceSearch(t *testing.T) {
 	t.Log("plans by number of moves:", found)
 }
 
-// A slice of 10 GB takes two memory slices on the small GPU and one on the large GPU.
+// A request for 10 GB of GPU memory occupies two of MIG's memory units on the test's smaller GPU model,
+// but only one on the larger model.
 func TestPlanUsesProfileSizesOfEachGPUModel(t *testing.T) {
 	inv := gpu.Inventory{GPUs: gputest.Devices("n1", "A100-40", "A100-80")}
 	slices.SortFunc(inv.GPUs, func(a, b gpu.Device) int { return int(a.MemoryBytes - b.MemoryBytes) })

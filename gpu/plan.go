@@ -2,22 +2,25 @@ package gpu
 
 import "sort"
 
-// maxSliceMovesPerPlan is the maximum number of slices that a plan moves. Each move restarts a model server.
+// maxSliceMovesPerPlan is the maximum number of existing slices (tenants' shares of a GPU) that Plan
+// relocates to make room for new ones. Each move restarts a model server.
 const maxSliceMovesPerPlan = 3
 
-// Arrangement is a plan for placing several requests on one node.
+// Arrangement says where on a node's GPUs each of several requested slices (shares of a GPU) goes, and
+// which existing slices must move to make room.
 type Arrangement struct {
 	Placements []SlicePlacement `json:"placements"`      // one for each request, in order
 	Moves      []Move           `json:"moves,omitempty"` // existing slices that must move; all stop before a new slice starts
 }
 
-// Move relocates an existing slice within its node.
+// Move relocates an existing slice (a tenant's share of a GPU) to another position on the same node.
 type Move struct {
 	Allocation
 	To SlicePlacement `json:"to"`
 }
 
-// Plan returns the arrangement that fits all wants on a node with the allocations taken and moves
+// Plan finds GPU positions for all slices (shares of a GPU) that wants requests. inv describes the node's
+// hardware, and taken lists the existing allocations. Plan returns the arrangement that moves
 // the fewest other slices. It ignores existing allocations of the claims in wants, so omit the claims
 // that should stay where they are. The error is a *[FitError] for the first request that does not fit
 // beside those before it, even with three moves.
@@ -39,7 +42,8 @@ func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, erro
 	return Arrangement{}, n.explainFailure(first)
 }
 
-// allocateInOrder allocates the best placement to each request in turn, without moving slices.
+// allocateInOrder gives each request in turn the best free GPU position, without relocating any existing
+// allocation.
 func (n *node) allocateInOrder(wants []Request) (placements []SlicePlacement, ok bool) {
 	for _, w := range wants {
 		p, ok := n.bestPlacement(w)

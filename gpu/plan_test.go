@@ -29,7 +29,7 @@ func (n *node) inventory(t *rapid.T) gpu.Inventory {
 	return inv
 }
 
-// start creates a slice on the simulated GPU.
+// start allocates the simulated GPU's position p to the request w.
 func (n *node) start(t *rapid.T, w gpu.Request, p gpu.SlicePlacement) {
 	n.fence++
 	if p.Size > 0 {
@@ -40,7 +40,7 @@ func (n *node) start(t *rapid.T, w gpu.Request, p gpu.SlicePlacement) {
 	n.allocations = append(n.allocations, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p})
 }
 
-// stop destroys a slice.
+// stop releases the allocation gone on the simulated node.
 func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
 	i := slices.Index(n.allocations, gone)
 	if i < 0 {
@@ -95,7 +95,7 @@ func randomRequest(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
 	return w
 }
 
-// checkRandomPlans adds and removes random claims, and checks that the simulated GPUs accept every
+// checkRandomPlans adds and removes random GPU requests, and checks that the simulated GPUs accept every
 // result of Fit and Plan.
 func checkRandomPlans(t *rapid.T) {
 	models := rapid.SliceOfN(rapid.SampledFrom([]string{"A30", "A100-40", "H200"}), 1, 3).Draw(t, "models")

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// simulatedDemand generates claims with a given mix of profiles and random lifetimes.
+// simulatedDemand generates requests for MIG instances of mixed sizes and random lifetimes.
 type simulatedDemand struct {
 	inv                  gpu.Inventory
 	choosePlacement      func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool)
@@ -55,7 +55,7 @@ func TestGPUPlacementRejectsFewerRequestsThanSimplerStrategies(t *testing.T) {
 	for _, node := range []struct {
 		gpus   int
 		load   float64
-		random float64 // highest allowed ratio of rejections to those of a random choice
+		random float64 // upper bound of: requests that Fit rejects / requests that random placement rejects
 	}{{1, 2, 0.97}, {8, 20, 0.8}} {
 		inv := gpu.Inventory{GPUs: gputest.Devices("n1", slices.Repeat([]string{"H200"}, node.gpus)...)}
 		least := simulatedDemand{inv, func(_ *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {

@@ -43,7 +43,8 @@ func (d *Doc) Part(field string, into any) Errors {
 	return c.sortedErrors()
 }
 
-// Raw marks a field that Decode skips, so that Part can decode it later.
+// Raw is a placeholder type for a struct field. Doc.Decode skips the field's value, so that Doc.Part can
+// decode it later, once its real type is known.
 type Raw struct{ Present bool }
 
 // decoder holds the state of one call of Decode or Part.

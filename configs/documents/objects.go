@@ -24,7 +24,8 @@ type Document struct {
 // At returns an error that points to the line of a field. field is a path as in manifest.Problem.
 func (d Document) At(field, reason string) *Error { return d.doc.At(field, reason) }
 
-// Row returns a function that turns objects into Documents located at one line of a file that is
+// Row lets validation errors point into an imported file. It returns a function that wraps a manifest
+// object in a Document whose position is the given line of a file that is
 // not YAML, such as a row of a CSV file.
 func Row(name string, lines []string, line int) func(manifest.Object) Document {
 	doc := &Doc{file: &File{name: name, lines: lines}, body: &yaml.Node{Line: line}}

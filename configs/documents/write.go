@@ -84,14 +84,15 @@ func Write(w io.Writer, objects []manifest.Object) error {
 	return nil
 }
 
-// Form is an object in the layout of a manifest document.
+// Form holds a manifest object with its fields arranged as users write them in a YAML file, ready to be
+// marshaled.
 type Form struct {
 	Kind     manifest.Kind `json:"kind"`
 	Metadata metadata      `json:"metadata"`
 	Spec     manifest.Spec `json:"spec"`
 }
 
-// FormOf converts an object to the layout of a manifest document.
+// FormOf arranges the fields of a manifest object as users write them in a YAML file.
 func FormOf(o manifest.Object) Form {
 	m := metadata{Name: o.Name, Tenant: string(o.Tenant), Project: o.Project}
 	if o.Revision != 0 {

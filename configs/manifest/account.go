@@ -12,7 +12,7 @@ type ServiceAccount struct {
 	Limits   *Limits `json:"limits,omitempty" doc:"Rate limits and budgets. A request must satisfy those of its tenant, project, environment and service account. Omitted values are unlimited."`
 }
 
-// Summary implements Spec.
+// Summary returns the account's owner, as a short description for listings.
 func (a *ServiceAccount) Summary() string { return a.Owner }
 
 func (a *ServiceAccount) check(c *objectChecker) {

@@ -42,15 +42,15 @@ const (
 	ActionSuspend  = "suspend"
 )
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (rule *AlertRule) Summary() string {
 	return strings.Join(strings.Fields(cmp.Or(rule.Action, ActionNotify)+" "+rule.Format+" "+rule.URL), " ")
 }
 
-// Secret implements CredentialHolder.
+// Secret returns the credential, or nil if there is none. It implements CredentialHolder.
 func (rule *AlertRule) Secret() *Credential { return rule.Credential }
 
-// WithSecret implements CredentialHolder.
+// WithSecret returns a copy of the spec that has the credential c. It implements CredentialHolder.
 func (rule *AlertRule) WithSecret(c *Credential) Spec {
 	next := *rule
 	next.Credential = c

@@ -53,7 +53,7 @@ func Check(objects []Object) []Problem {
 
 // referenceChecker collects the problems found while the references within a set of objects are checked.
 type referenceChecker struct {
-	knownRefs     map[Ref]bool    // objects being checked, plus an implicit Route for each provider model
+	knownRefs     map[Ref]bool    // objects that may be referred to; a provider's models count as Routes
 	providerNames map[string]bool // names of the providers and hosted models of all tenants and the platform
 	currency      string          // currency of the platform's default price book; empty if there is none
 	problems      []Problem
@@ -111,7 +111,7 @@ func (c *objectChecker) addProblem(field, reason string) {
 	c.problems = append(c.problems, Problem{Ref: c.ref, Field: field, Reason: reason})
 }
 
-// checkRef validates the object's name and verifies that it has exactly the metadata that its
+// checkRef validates the object's name and verifies that it names a tenant and a project only as its
 // kind requires, so that no object can be addressed in two ways.
 func (c *objectChecker) checkRef() {
 	switch c.ref.Kind {

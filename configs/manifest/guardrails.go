@@ -28,7 +28,7 @@ func (e *ExternalCheck) Deadline() time.Duration {
 // ModelName returns the model that performs the check. The default is that of OpenAI's API.
 func (e *ExternalCheck) ModelName() string { return cmp.Or(e.Model, "omni-moderation-latest") }
 
-// Languages returns the ISO 639-1 codes that are valid in Policy.Languages.
+// Languages returns the ISO 639-1 codes of the natural languages that a Policy can list in Languages.
 func Languages() []string {
 	return []string{"ar", "de", "el", "en", "es", "fr", "he", "hi", "it", "ja", "kk", "ko", "pl", "pt", "ru", "th", "tr", "uk", "zh"}
 }

@@ -28,7 +28,7 @@ type Labels struct {
 	Text   string `json:"text,omitempty" doc:"Line that is appended to text responses. It is never added to JSON output or tool calls."`
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (i *Instructions) Summary() string { return "version " + strconv.Itoa(i.Version) }
 
 func (i *Instructions) check(c *objectChecker) {
@@ -44,7 +44,7 @@ func (i *Instructions) check(c *objectChecker) {
 
 func (i *Instructions) checkReferences(c *referenceChecker, from Ref) { c.checkProjectExists(from) }
 
-// FullText returns Text followed by the list of Terms.
+// FullText returns the complete system prompt: i.Text, followed by the preferred terminology in i.Terms.
 func (i *Instructions) FullText() string {
 	text := i.Text
 	for n, usual := range slices.Sorted(maps.Keys(i.Terms)) {

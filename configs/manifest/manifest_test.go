@@ -243,7 +243,8 @@ func TestJSONEncodingIsStable(t *testing.T) {
 	}
 }
 
-// An object from a newer build can be decoded for display, but reports that fields were dropped.
+// A manifest object with fields from a newer Bulkhead version can still be decoded for display, but its
+// UnknownFieldError method must report that those fields were dropped.
 func TestUnknownJSONFieldsAreReported(t *testing.T) {
 	for text, good := range map[string]bool{
 		`{"kind":"Route","name":"a","route_spec":{"targets":[]}}`:                       true,

@@ -39,14 +39,16 @@ type Masking struct {
 	Responses string            `json:"responses,omitempty" doc:"Action for values that appear in a response but not in its request: flag, mask or block. Default: responses are not scanned."`
 }
 
-// detectorsByProfile maps each value of Masking.Profile to its detectors.
+// detectorsByProfile maps the name of each predefined set of detectors (Masking.Profile) to the detectors
+// of personal data and secrets that it enables.
 var detectorsByProfile = map[string][]string{
 	"pci":         {"card", "secret"},
 	"gdpr":        {"email", "phone", "ip", "iban", "card", "iin", "national_id", "passport"},
 	"kz-data-law": {"iin", "passport", "phone", "email", "card", "iban"},
 }
 
-// Names returns the detectors of m's profile followed by m.Detectors.
+// Names returns the names of the enabled detectors of personal data and secrets: those of the predefined
+// set that m.Profile selects, followed by m.Detectors.
 func (m *Masking) Names() []string {
 	return append(slices.Clone(detectorsByProfile[m.Profile]), m.Detectors...)
 }

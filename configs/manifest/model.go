@@ -62,7 +62,7 @@ func (m *Model) IdleTimes() (sleep, release time.Duration) {
 	return sleep, release
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (m *Model) Summary() string { return m.Engine + " " + m.Weights + " on " + m.Claim }
 
 func (m *Model) check(c *objectChecker) {

@@ -24,7 +24,7 @@ type Plan struct {
 // Change describes one changed field of an updated object.
 type Change struct {
 	Ref   Ref    `json:"ref"`
-	Field string `json:"field"`         // path within the document, as in Problem
+	Field string `json:"field"`         // path within the manifest, such as "spec.limits.burst"
 	Old   string `json:"old,omitempty"` // previous value as JSON; empty if the field is added
 	New   string `json:"new,omitempty"` // new value as JSON; empty if the field is removed
 }

@@ -10,7 +10,7 @@ type Plugin struct {
 	Size   int64  `json:"size" doc:"Size in bytes."`
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (p *Plugin) Summary() string { return fmt.Sprintf("sha256:%.12s", p.SHA256) }
 
 func (p *Plugin) check(c *objectChecker) {

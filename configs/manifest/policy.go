@@ -45,7 +45,7 @@ type Policy struct {
 	ContentRetention string         `json:"content_retention,omitempty" doc:"Upper bound for the content_retention of environments, such as 7d."`
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (p *Policy) Summary() string {
 	return "for " + cmp.Or(strings.Join(p.Environments, " "), "all environments")
 }
@@ -134,7 +134,7 @@ func ParseEnvironment(s string) (string, error) {
 	return s, nil
 }
 
-// NormalizeEnvironments replaces environment aliases in a newly decoded spec with their canonical
+// NormalizeEnvironments replaces environment aliases, such as "dev", in a decoded spec with their canonical
 // names. If a project has both an alias and its canonical name, the alias is kept so that Check
 // rejects it.
 func NormalizeEnvironments(s Spec) {

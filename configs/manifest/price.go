@@ -15,7 +15,7 @@ const maxTokensPerQuotedPrice = 1_000_000_000_000
 
 // Rates returns the price of one token or unit of each usage class (input, output, cache read and so
 // on). Classes without a price get that of their fallback class. A price that is not a whole number of
-// pico-units per token is an error and is never rounded.
+// pico-units (1e-12 of the currency) per token is an error and is never rounded.
 func (p *Price) Rates() (bulkhead.Rates, error) {
 	t, bad := p.parseRates()
 	if bad != nil {
@@ -27,7 +27,8 @@ func (p *Price) Rates() (bulkhead.Rates, error) {
 // priceError describes an invalid field of a Price.
 type priceError struct{ class, reason string }
 
-// classPrices returns the prices as written, indexed by bulkhead.Class. Omitted prices are nil.
+// classPrices returns the price of each usage class (input, output, cache read and so on) as the text in
+// the manifest, indexed by bulkhead.Class. Omitted prices are nil.
 func (p *Price) classPrices() [bulkhead.NumClasses]*string {
 	return [...]*string{
 		&p.Input, p.CacheRead, p.CacheWrite, &p.Output, p.Reasoning,
@@ -36,7 +37,8 @@ func (p *Price) classPrices() [bulkhead.NumClasses]*string {
 	}
 }
 
-// parseRates implements Rates and returns an error for each invalid field.
+// parseRates converts the decimal prices in p to the price of one token or unit of each usage class. It
+// also returns an error for each invalid field.
 func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
 	if p.Per < 1 || p.Per > maxTokensPerQuotedPrice {
 		return t, []priceError{{"per", fmt.Sprintf("must be between 1 and %d tokens", int64(maxTokensPerQuotedPrice))}}
@@ -47,7 +49,7 @@ func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
 			per = 1
 		}
 		if text == nil {
-			t[c] = t[c.PriceFallback()] // the fallback class has a lower index, so it is already set
+			t[c] = t[c.PriceFallback()] // inherit another class's price, which an earlier iteration has set
 			continue
 		}
 		m, problem := parsePricePerToken(*text, per)

@@ -71,7 +71,7 @@ type Price struct {
 	Tier  string `json:"tier,omitempty" doc:"The price applies if the provider reports this service tier: batch, fast, flex, priority, scale, or us (Anthropic's inference_geo). A tier without prices is billed at the standard price."`
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (b *PriceBook) Summary() string {
 	return b.Currency + ", " + strconv.Itoa(len(b.Prices)) + " prices"
 }
@@ -97,7 +97,8 @@ func (b *PriceBook) check(c *objectChecker) {
 	b.checkSurcharges(c)
 }
 
-// checkSurcharges validates the markups and shared costs.
+// checkSurcharges validates the charges that monthly statements add to the cost of usage: markups, and
+// platform costs that are divided among tenants.
 func (b *PriceBook) checkSurcharges(c *objectChecker) {
 	if c.ref.Tenant != "" && len(b.Markups)+len(b.Shared) > 0 {
 		c.addProblem("spec", "only the platform's price book can have markups and shared costs")

@@ -11,7 +11,8 @@ import (
 // NoPrice is the value of PriceChange.Old or PriceChange.New if that price book lacks the price.
 const NoPrice bulkhead.Money = -1
 
-// PriceChange is a difference between two price books in the price of one usage class.
+// PriceChange is a difference between two price lists (PriceBook) in the price of one usage class, such
+// as a model's output tokens.
 type PriceChange struct {
 	Price    *Price // the entry in the newer price book, or in the older one if it was removed
 	Class    bulkhead.Class
@@ -75,7 +76,8 @@ func ComparePrices(older, newer *PriceBook) (out []PriceChange) {
 	return out
 }
 
-// diffPrices returns the classes whose price differs between before and after. One of them may be nil.
+// diffPrices returns a change for each usage class (input, output and so on) whose price differs between
+// before and after. Either before or after may be nil.
 func diffPrices(before, after *Price) (out []PriceChange) {
 	oldRates, newRates := ratesOrNoPrice(before), ratesOrNoPrice(after)
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
@@ -90,7 +92,8 @@ func diffPrices(before, after *Price) (out []PriceChange) {
 	return out
 }
 
-// ratesOrNoPrice returns the rates of a valid price, or NoPrice for every class if p is nil.
+// ratesOrNoPrice returns the per-token price of each usage class (input, output and so on) in p, which
+// must be valid. If p is nil, every class gets the value NoPrice.
 func ratesOrNoPrice(p *Price) (rates bulkhead.Rates) {
 	if p != nil {
 		rates, _ = p.Rates()

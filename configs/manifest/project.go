@@ -34,7 +34,7 @@ type Environment struct {
 // project's readiness for production, mandatory.
 const LaunchRequired = "required"
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (p *Project) Summary() string {
 	var envs []string
 	for _, name := range environments() {

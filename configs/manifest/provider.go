@@ -45,7 +45,7 @@ const HostingOwn = "own"
 // network call. AllowPrivate has no effect, because vendors offer private endpoints too.
 //
 // Masking and usage reports both use this definition. The state machine records the result in
-// usage rows, so changing it requires a new feature level.
+// usage rows, so changing it requires a new feature level (cluster-wide schema version).
 func (p *Provider) SelfHosted() bool {
 	return p.Hosting == HostingOwn || p.Adapter == "echo"
 }
@@ -76,7 +76,7 @@ type Credential struct {
 	Sealed []byte `json:"sealed,omitempty" yaml:"-"`
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (p *Provider) Summary() string {
 	return strings.Join(strings.Fields(p.Preset+" "+p.Adapter+" "+p.BaseURL), " ")
 }
@@ -132,10 +132,10 @@ func (p *Provider) checkConnection(c *objectChecker) {
 	c.checkCredential(p.Credential)
 }
 
-// Secret implements CredentialHolder.
+// Secret returns the credential, or nil if there is none. It implements CredentialHolder.
 func (p *Provider) Secret() *Credential { return p.Credential }
 
-// WithSecret implements CredentialHolder.
+// WithSecret returns a copy of the spec that has the credential c. It implements CredentialHolder.
 func (p *Provider) WithSecret(c *Credential) Spec {
 	next := *p
 	next.Credential = c

@@ -68,7 +68,7 @@ func MatchesModel(name, model string) bool {
 	return name == model
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (r *Route) Summary() string {
 	var targets []string
 	for _, t := range r.Targets {

@@ -19,13 +19,14 @@ const (
 	TagUser       = "user"
 )
 
-// Tags returns all tags in the order in which they are checked.
+// Tags returns the names of the cost attribution tags that a request can be required to have, in the order
+// in which their presence is checked.
 func Tags() []string { return []string{TagOwner, TagCostCenter, TagService, TagFeature, TagUser} }
 
 // The values of Environment.Log.
 const (
 	LogFull  = "full"
-	LogUsage = "usage" // omits the user, the feature and the client's address
+	LogUsage = "usage" // the request log omits the user and feature tags and the client's IP address
 )
 
 // The values of Environment.LogContent, from the least to the most revealing.
@@ -38,18 +39,19 @@ const (
 // logContentLevels returns the values of Environment.LogContent, from the least to the most revealing.
 func logContentLevels() []string { return []string{ContentNone, ContentMasked, ContentFull} }
 
-// DefaultPersonalLife is the maximum lifetime of a personal key unless a shorter one is configured.
+// DefaultPersonalLife is the maximum lifetime of a personal key, an API key that belongs to a user,
+// unless a shorter lifetime is configured.
 const DefaultPersonalLife = 30 * 24 * time.Hour
 
 // Settings holds the effective settings of an environment, with defaults applied.
 type Settings struct {
 	Env             string
-	Log             string        // LogFull or LogUsage
-	PersonalKeys    bool          // whether users may create personal keys
+	Log             string        // how much metadata the request log keeps: LogFull or LogUsage
+	PersonalKeys    bool          // whether users may create API keys for their own use
 	MaxKeyLife      time.Duration // maximum lifetime of any key; 0 means unlimited
 	MaxPersonalLife time.Duration // maximum lifetime of a personal key; always positive
-	RequiredTags    []string      // in the order of Tags
-	Content         string        // ContentNone, ContentMasked or ContentFull
+	RequiredTags    []string      // cost attribution tags that every request must have, ordered like Tags()
+	Content         string        // logging of prompts and responses: ContentNone, ContentMasked or ContentFull
 }
 
 // Effective returns the settings of the environment with the given name, using that name's defaults
@@ -167,5 +169,6 @@ func (p *Policy) AllowsEndpoint(endpoint string) bool {
 	return len(p.Endpoints) == 0 || bulkhead.Endpoint(endpoint).CoveredBy(p.Endpoints)
 }
 
-// ServiceName returns the account's service tag, which defaults to name, the account's own name.
+// ServiceName returns the service to which usage reports attribute the account's requests. It defaults
+// to name, the account's own name.
 func (a ServiceAccount) ServiceName(name string) string { return cmp.Or(a.Service, name) }

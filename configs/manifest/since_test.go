@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// No field has a `since` tag until a release adds one, so this test declares its own spec.
+// A `since` struct tag gives the cluster version that a manifest field requires. No real field has such a
+// tag yet, so this test declares its own struct type with one.
 func TestNewManifestFieldRequiresNewerClusterVersionOnlyWhenSet(t *testing.T) {
 	type block struct {
 		Later int `since:"3"`

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	maxSliceCPUCores    = 1024    // cores that one SliceClaim may request
-	maxSliceMemoryBytes = 1 << 44 // host memory that one SliceClaim may request
+	maxSliceCPUCores    = 1024    // most CPU cores that a tenant may reserve for one model server
+	maxSliceMemoryBytes = 1 << 44 // most host memory that a tenant may reserve for one model server
 	minSliceMemoryBytes = 64 << 20
 )
 
@@ -23,10 +23,10 @@ type SliceClaim struct {
 	Labels       map[string]string `json:"labels,omitempty" doc:"Labels that the node must have."`
 }
 
-// HasGPU reports whether the slice has a share of a GPU.
+// HasGPU reports whether the claim asks for a GPU or a part of one, in addition to CPU and memory.
 func (s *SliceClaim) HasGPU() bool { return s.Profile != "" || s.VRAM != "" || s.GPU != "" }
 
-// HostResources returns the slice's CPU in thousandths of a core and its host memory in bytes.
+// HostResources returns the requested CPU in thousandths of a core and its host memory in bytes.
 func (s *SliceClaim) HostResources() (cpuMilli, memory int64) {
 	memory, err := ParseSize(cmp.Or(s.Memory, "4GiB"))
 	if err != nil {
@@ -35,7 +35,7 @@ func (s *SliceClaim) HostResources() (cpuMilli, memory int64) {
 	return cmp.Or(s.CPU, 2) * 1000, memory
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (s *SliceClaim) Summary() string {
 	cpu, memory := s.HostResources()
 	host := fmt.Sprintf("%d cores, %d MiB", cpu/1000, memory>>20)

@@ -22,7 +22,7 @@ type Tenant struct {
 	Placement   *Placement `json:"placement,omitempty" doc:"Restricts the nodes on which the tenant may run. Default: any node."`
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (t *Tenant) Summary() string { return cmp.Or(t.Tier, "standard") + ", " + t.Owner }
 
 func (t *Tenant) check(c *objectChecker) {

@@ -11,7 +11,7 @@ import (
 )
 
 // Values returns the limits that are set, keyed by field path such as "daily.cost". Costs are in
-// pico-units. l may be nil.
+// units of 1e-12 of the currency. l may be nil.
 func (l *Limits) Values() map[string]int64 {
 	out := map[string]int64{}
 	if l == nil {
@@ -62,9 +62,9 @@ const maxInputToOutputPriceRatio = 20
 // linter holds an index of a set of objects and the warnings found so far.
 type linter struct {
 	limits        map[Ref]*Limits            // limits of tenants and projects
-	pricedModels  map[pricedModel]bool       // models in the default price books
+	pricedModels  map[pricedModel]bool       // models that have a price in a price book that is in effect
 	providerNames map[string]bool            // names of all providers and hosted models
-	hasProdLimit  map[bulkhead.TenantID]bool // tenants ("" for the platform) with a policy that limits prod
+	hasProdLimit  map[bulkhead.TenantID]bool // by tenant ("" is the platform): a policy limits the prod environment
 	warnings      []Problem
 }
 
@@ -168,7 +168,8 @@ func (l *linter) warnIfUnpriced(ref Ref, field, provider, model string) {
 	}
 }
 
-// warnIfLimitExceedsParentLimit warns about each limit that exceeds the same limit of one of the parents.
+// warnIfLimitExceedsParentLimit warns about each limit that has no effect, because one of the parents,
+// the enclosing project or tenant, sets the same limit lower.
 func (l *linter) warnIfLimitExceedsParentLimit(ref Ref, fieldPrefix string, limits *Limits, parents ...Ref) {
 	for name, value := range limits.Values() {
 		for _, parent := range parents {

@@ -30,7 +30,7 @@ func (w *Weights) Bytes() (n int64) {
 	return n
 }
 
-// Summary implements Spec.
+// Summary describes the object in a few words for listings. It implements Spec.
 func (w *Weights) Summary() string {
 	return fmt.Sprintf("%d files, %d MiB", len(w.Files), w.Bytes()>>20)
 }

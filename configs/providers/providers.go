@@ -105,7 +105,8 @@ func Effective(p *manifest.Provider) manifest.Provider {
 	return out
 }
 
-// WithModelDefaults returns t with its omitted fields filled in from the model's entry in p's preset.
+// WithModelDefaults returns the route target t with its omitted fields filled in from the built-in model
+// list (the preset) of the provider p.
 // The model's output limit is used only if it is below defaultMaxOutput, because each request
 // reserves the cost of the target's maximum output.
 func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target {

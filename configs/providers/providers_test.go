@@ -21,7 +21,8 @@ import (
 // placeholderValues fills in the placeholders of a preset's base URL.
 var placeholderValues = strings.NewReplacer("{resource}", "bank", "{region}", "eu-west-1", "{project}", "p-1", "{host}", "gpu1", "{workspace}", "dbc-1.cloud.databricks.com")
 
-// Every preset must cite its source and expand to a valid Provider.
+// Every preset (the built-in settings for a known provider) must cite the source of its data and yield a
+// valid Provider manifest.
 func TestEveryPresetIsValid(t *testing.T) {
 	for _, p := range Presets() {
 		t.Run(p.Name, func(t *testing.T) {

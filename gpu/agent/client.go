@@ -35,7 +35,7 @@ type Client struct {
 	callSemaphore chan struct{} // holds a token while a call runs, so that calls run one at a time
 
 	mu                  sync.Mutex
-	stuckProcesses      int           // number of processes that have survived SIGKILL
+	stuckProcesses      int           // number of agent processes that hang in the kernel despite SIGKILL
 	highestFencingToken uint64        // highest fencing token so far; calls with a lower one are rejected
 	lastInventory       gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
 }

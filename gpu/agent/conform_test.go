@@ -126,7 +126,7 @@ func (b *driverFixture) placementOf(i gpu.Instance) gpu.SlicePlacement {
 	return gpu.SlicePlacement{GPU: b.gpu.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
 }
 
-// allPlacements returns all placements of the GPU, grouped by profile.
+// allPlacements returns every position at which the GPU can have a MIG instance, grouped by MIG profile.
 func (b *driverFixture) allPlacements() (all []gpu.SlicePlacement) {
 	for _, p := range b.gpu.Profiles {
 		for _, start := range p.Starts {

@@ -8,7 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// This file holds the conformance tests that inject faults and so need a Sim behind the driver.
+// This file holds the conformance tests that inject faults and so need a driver that is backed by the
+// GPU simulator, gputest.Sim.
 
 func (b *driverFixture) testGPUInstanceWithoutComputeInstance() {
 	p := b.allPlacements()[0]

@@ -50,7 +50,7 @@ func runCommand(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// compileLibrary builds the library without some of its functions.
+// compileLibrary builds the fake NVML library, leaving out the functions named in without.
 func (r nvmlFixture) compileLibrary(t *testing.T, without ...string) string {
 	t.Helper()
 	lib := filepath.Join(t.TempDir(), "libnvidia-ml.so.1")
@@ -277,7 +277,7 @@ func (n *nvmlClient) testEvents() {
 	n.wantError(err, context.Canceled)
 }
 
-// testSandbox makes the library try to reach files and sockets that the sandbox forbids.
+// testSandbox makes the fake NVML library try to reach files and sockets that the sandbox forbids.
 func (n *nvmlClient) testSandbox() {
 	n.injectFault("nvmlDeviceGetMigMode escape")
 	c := n.listGPUs()[0]

@@ -20,14 +20,14 @@ const ServeCommand = "serve"
 
 const (
 	maxResponseSize   = 1 << 20         // maximum size of one response in bytes
-	killTimeout       = 5 * time.Second // time after SIGKILL until a process counts as stuck
-	maxStuckProcesses = 3               // number of stuck processes at which no more are started
+	killTimeout       = 5 * time.Second // wait for an agent to exit after SIGKILL; then it counts as stuck
+	maxStuckProcesses = 3               // no new agent starts while this many have survived SIGKILL
 )
 
 // driverError is an error that the driver reported, or the absence of a driver.
 type driverError struct {
 	text     string
-	sentinel error // the matching Err value of package gpu, if any
+	sentinel error // the sentinel error that this one wraps, such as gpu.ErrStale; may be nil
 }
 
 func (e *driverError) Error() string { return e.text }
@@ -138,7 +138,8 @@ func (c *Client) killProcess(cmd *exec.Cmd) string {
 	return "hangs in the kernel"
 }
 
-// addStuckProcesses adjusts the number of stuck processes.
+// addStuckProcesses adds stuck, which may be negative, to the count of agent processes that have not
+// exited despite SIGKILL.
 func (c *Client) addStuckProcesses(stuck int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

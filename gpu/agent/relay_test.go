@@ -38,7 +38,8 @@ func runRelayAgent(path string) {
 	_, _ = io.Copy(driver, os.Stdin)
 }
 
-// startWithSim starts a client whose agents all use the Sim s. die kills the agent that serves the
+// startWithSim starts a client whose agent processes all use the GPU simulator s. The returned function
+// die kills the agent process that serves the
 // current call.
 func startWithSim(t *testing.T, s *gputest.Sim) (c *Client, die func() error) {
 	t.Helper()

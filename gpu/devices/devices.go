@@ -9,11 +9,11 @@ import "fmt"
 
 // The numbers of the node-wide MIG capabilities. Opening a capability's device file grants it.
 const (
-	Config  = 1 // create and destroy instances
-	Monitor = 2 // see the processes and counters of all instances
+	Config  = 1 // permits creating and destroying MIG instances
+	Monitor = 2 // permits seeing the processes and counters of all MIG instances
 )
 
-// Limits of the driver's table of capabilities.
+// The numbers of MIG instances for which the NVIDIA driver reserves device files in /dev/nvidia-caps.
 const (
 	MaxInstances = 15 // GPU instances per GPU
 	MaxCompute   = 8  // compute instances per GPU instance

@@ -31,7 +31,8 @@ func (s *Sim) OnNext(at Step, do func() error) {
 // FailNext makes the next call that reaches the step fail with err.
 func (s *Sim) FailNext(at Step, err error) { s.OnNext(at, func() error { return err }) }
 
-// runHook runs the next hook of a step, if any. s.mu must be held and is released while the hook runs.
+// runHook runs the next fault injection function that OnNext has registered for the step at, if any.
+// s.mu must be held and is released while the function runs.
 func (s *Sim) runHook(ctx context.Context, at Step) error {
 	if len(s.hooks[at]) > 0 {
 		do, boots := s.hooks[at][0], s.bootCount
@@ -49,8 +50,8 @@ func (s *Sim) runHook(ctx context.Context, at Step) error {
 	return ctx.Err()
 }
 
-// Reboot simulates a reboot. All instances and processes disappear, failed GPUs work again, and GPUs
-// since Hopper leave MIG mode.
+// Reboot simulates a reboot. All MIG instances and processes disappear, failed GPUs work again, and GPUs
+// of NVIDIA's Hopper generation or later leave MIG mode.
 func (s *Sim) Reboot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +78,7 @@ func (s *Sim) SetMIG(on bool) error {
 	return nil
 }
 
-// CreateForeign creates an instance as another program of the node would.
+// CreateForeign creates a MIG instance at p, as a program other than Bulkhead might.
 func (s *Sim) CreateForeign(p gpu.SlicePlacement) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

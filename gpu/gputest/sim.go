@@ -31,7 +31,7 @@ var _ gpu.Driver = (*Sim)(nil)
 
 // simGPU is the state of one simulated GPU.
 type simGPU struct {
-	gpu.Device  // description of the healthy GPU, without Instances
+	gpu.Device  // the GPU's fixed properties; faults and MIG instances are in the fields below
 	isAmpere    bool
 	faultReason string
 	instances   []*simInstance

@@ -120,7 +120,7 @@ func (l *library) refreshGPU(c *gpuHandle) error {
 	return nil
 }
 
-// info returns the profile in the form that NVML functions take. They read only these two fields.
+// info returns the profile in the form that NVML functions take. It sets only the two fields that they read.
 func (k migProfile) info() *nvml.GpuInstanceProfileInfo {
 	return &nvml.GpuInstanceProfileInfo{Id: k.driverID, InstanceCount: uint32(k.Max)}
 }

@@ -24,7 +24,7 @@ const (
 // defaultMaxTokens is sent if the request has no output limit, because the API requires max_tokens.
 const defaultMaxTokens = 16 << 10
 
-// The model versions, in the form of modelVersion, from which the API behaves differently.
+// The first Claude versions for which Anthropic's API behaves differently, written as 100*major+minor.
 const (
 	firstVersionWithAdaptiveThinking = 406
 	firstVersionWithFixedSampling    = 407 // rejects a temperature, top_p or top_k other than the default
@@ -50,7 +50,7 @@ type requestBuilder int
 // build returns the Messages body for t.
 func (version requestBuilder) build(t *translate.Request) (jsonObject, error) {
 	o := jsonObject{
-		"model":          "placeholder", // replaced by finishRequest
+		"model":          "placeholder", // finishRequest writes the real model name here
 		"max_tokens":     cmp.Or(t.MaxOutput, defaultMaxTokens),
 		"stream":         t.Stream,
 		"stop_sequences": t.Stop,
@@ -108,7 +108,7 @@ func (version requestBuilder) build(t *translate.Request) (jsonObject, error) {
 // buildMessages returns the conversation of t, without the messages that end up empty.
 func buildMessages(t *translate.Request) (out []jsonObject, err error) {
 	for _, m := range t.Messages {
-		role := "user" // also for a system message inside the conversation
+		role := "user" // a system message in the middle of a conversation is also sent as "user"
 		if m.Role == translate.Assistant {
 			role = "assistant"
 		}
@@ -211,7 +211,8 @@ func setTools(t *translate.Request, o jsonObject) {
 	}
 }
 
-// escapePrefix takes the place of the percent sign in escapeName's URL encoding.
+// escapePrefix replaces the percent sign when a tool name or call ID is percent-encoded, because
+// Anthropic's API does not allow that character in them.
 const escapePrefix = "_0x"
 
 // escapeName encodes a tool name or call ID with only letters, digits, "-" and "_", which are the

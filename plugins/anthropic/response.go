@@ -41,7 +41,8 @@ var finishReasons = map[string]translate.FinishReason{
 	"pause_turn":                    translate.Paused,
 }
 
-// readResponse passes a complete message, or the data of one stream event, to w.
+// readResponse decodes a complete Anthropic message, or the data of one stream event, and writes its
+// content to w, which renders it in the client's API.
 func readResponse(data []byte, w *translate.Writer) error {
 	var a messageOrEvent
 	if err := json.Unmarshal(data, &a); err != nil {
@@ -66,7 +67,8 @@ func readResponse(data []byte, w *translate.Writer) error {
 	return nil
 }
 
-// writeTo passes the block or delta to w. key identifies the block within the message.
+// writeTo writes the content of the block, or of a streamed fragment of it, to w, which renders it in the
+// client's API. key identifies the block within the message.
 func (p *contentBlock) writeTo(key string, w *translate.Writer) {
 	w.Text(p.Text)
 	w.Thinking(p.Thinking)

@@ -44,7 +44,7 @@ func mapArrayField(object []byte, name string, f func([]byte) []byte) []byte {
 	if err != nil {
 		return object
 	}
-	at := cap(object) - cap(array) // offset of the subslice
+	at := cap(object) - cap(array) // offset of array within object, whose memory it shares
 	text := "[" + string(bytes.Join(kept, []byte(","))) + "]"
 	return rawjson.Splice(object, []rawjson.Edit{{Start: at, End: at + len(array), Text: text}})
 }

@@ -94,7 +94,7 @@ func (builder *requestBuilder) modelSpecificFields(t *translate.Request) (jsonOb
 	effort := strings.NewReplacer("minimal", "low", "xhigh", "high", "max", "high").Replace(cmp.Or(t.Reasoning.Effort, "medium"))
 	switch {
 	case strings.Contains(builder.model, "amazon.nova-2"):
-		// Nova rejects these options at high effort
+		// Amazon Nova models reject an output limit and sampling options at high reasoning effort.
 		if bounded := t.MaxOutput > 0 || t.Temperature+t.TopP != ""; bounded && effort == "high" {
 			effort = "medium"
 		}
@@ -158,7 +158,7 @@ func (builder *requestBuilder) mediaBlock(p translate.Part) jsonObject {
 	kind := [...]string{translate.Image: "image", translate.Document: "document", translate.Audio: "audio"}[p.Kind]
 	f := jsonObject{"format": formatNames.Replace(format), "source": jsonObject{"bytes": p.Media.Data}}
 	if p.Kind == translate.Document {
-		f["name"] = fmt.Sprint("document ", builder.mediaBlockCount) // must be unique, and models read it
+		f["name"] = fmt.Sprint("document ", builder.mediaBlockCount) // Bedrock needs a unique name; the model sees it
 	}
 	return jsonObject{kind: f}
 }

@@ -66,7 +66,8 @@ func readResponse(body []byte, w *translate.Writer) error {
 	return nil
 }
 
-// writeTo passes the block or delta to w. key identifies the block within the message.
+// writeTo writes the content of the block, or of a streamed fragment of it, to w, which renders it in the
+// client's API. key identifies the block within the message.
 func (b *contentBlock) writeTo(key string, w *translate.Writer) {
 	w.Text(b.Text)
 	if use := b.ToolUse; use != nil {

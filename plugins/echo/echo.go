@@ -81,7 +81,8 @@ type event struct {
 	Finish    translate.FinishReason
 }
 
-// readEvent passes an encoded event to w.
+// readEvent decodes one JSON event of the simulated provider and writes its content to w, which renders
+// it in the client's API.
 func readEvent(raw []byte, w *translate.Writer) error {
 	var e event
 	if err := json.Unmarshal(raw, &e); err != nil {

@@ -19,7 +19,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// runCall returns the client's bytes for each call of the adapter's emit function.
+// runCall runs c through the echo adapter. It returns the HTTP status and the pieces of the response as
+// the client would receive them: a whole body, or the translation of each stream event.
 func runCall(ctx context.Context, c *provider.Call) (status int, responses []string, err error) {
 	stream, err := New().Stream(ctx, c)
 	if err != nil {
@@ -59,7 +60,7 @@ func TestOptionsEmbeddedInPromptControlEchoResponse(t *testing.T) {
 		holds  string
 	}{
 		{"a b c", false, 200, 1, nil, `"content":"a b c"`},
-		{"a b c", true, 200, 4, nil, `"content":" c"`}, // three words, then the end
+		{"a b c", true, 200, 4, nil, `"content":" c"`}, // one chunk per word, plus a final one
 		{"abcdef [[echo chunks=3]]", true, 200, 4, nil, `"content":"cd"`},
 		{"a b [[echo tokens=5]]", false, 200, 1, nil, `"a b a b a"`},
 		{"[[echo tokens=2]]", false, 200, 1, nil, `"echo echo"`},

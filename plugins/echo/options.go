@@ -19,7 +19,8 @@ type Options struct {
 	Tool, Directives                bool
 }
 
-// applyPromptDirective applies the first [[echo ...]] directive in text and returns text without it.
+// applyPromptDirective sets the options that a prompt embeds in the form [[echo ...]], and returns the
+// prompt text without them. Only the first such directive is used.
 func (o *Options) applyPromptDirective(text string) (string, error) {
 	before, after, _ := strings.Cut(text, "[[echo ")
 	body, after, ok := strings.Cut(after, "]]")

@@ -46,7 +46,8 @@ func (*Adapter) Respond(ctx context.Context, c *provider.Call, _ *provider.Reque
 	return emit(200, fmt.Appendf(nil, "data: %s\n\n", r.nextEvent("", true)))
 }
 
-// injectFault hangs or returns ErrCut if the options ask for that after n chunks.
+// injectFault simulates a provider failure, if the options ask for one after n chunks have been sent. It
+// either hangs, or returns ErrCut to abort the response.
 func (o *Options) injectFault(ctx context.Context, n int) error {
 	if o.Hang > 0 && n == o.Hang {
 		return sleep(ctx, 1<<62)

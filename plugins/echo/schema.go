@@ -26,7 +26,7 @@ func applyResponseFormat(f *translate.Format, text string) string {
 // JSON Schema. The first string in the value is the echoed text.
 type schemaExampleBuilder struct {
 	rootSchema json.RawMessage // the whole schema, for resolving $ref
-	nextString string          // the next string value, quoted
+	nextString string          // JSON text to use for the next string that the schema requires
 	valuesLeft int             // number of values that may still be generated
 }
 
@@ -58,7 +58,7 @@ func (e *schemaExampleBuilder) buildValue(raw json.RawMessage, depth int) string
 	}
 	choices := slices.Concat(s.AnyOf, s.OneOf)
 	if len(choices) > 0 && depth >= maxOptionalDepth {
-		slices.Reverse(choices) // the last one is usually null
+		slices.Reverse(choices) // the last alternative is usually null, which ends the recursion
 	}
 	if several, ok := s.Type.([]any); ok && len(several) > 0 {
 		s.Type = several[0]

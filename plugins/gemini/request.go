@@ -107,7 +107,7 @@ func (b requestBuilder) buildContents(messages []translate.Message) ([]jsonObjec
 // buildParts converts the parts of a message. It also returns how many of the leading parts are
 // function responses.
 func (b requestBuilder) buildParts(list []translate.Part) (parts []jsonObject, results int, err error) {
-	// Only the first of several parallel calls needs a signature.
+	// Of several parallel tool calls, Gemini requires a thought signature only on the first.
 	unsigned := ""
 	if b.isGemini3OrLater {
 		unsigned = placeholderSignature
@@ -116,7 +116,7 @@ func (b requestBuilder) buildParts(list []translate.Part) (parts []jsonObject, r
 		switch p.Kind {
 		case translate.Text:
 			if last := len(parts) - 1; last >= 0 && parts[last]["text"] == "" {
-				parts[last]["text"] = p.Text // the preceding signature belongs to this text
+				parts[last]["text"] = p.Text // the previous part holds only this text's thought signature
 			} else {
 				parts = append(parts, jsonObject{"text": p.Text})
 			}

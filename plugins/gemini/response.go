@@ -84,7 +84,8 @@ func (r *responseReader) read(body []byte, w *translate.Writer) error {
 	return nil
 }
 
-// readPart passes one part to w. It fails for a part that is neither text nor a function call.
+// readPart writes one content part of a Gemini response to w, which renders it in the client's API.
+// It fails for a part that is neither text nor a function call.
 func (r *responseReader) readPart(p *contentPart, w *translate.Writer) error {
 	switch {
 	case p.FunctionCall != nil:
@@ -108,7 +109,8 @@ func (r *responseReader) readPart(p *contentPart, w *translate.Writer) error {
 	return nil
 }
 
-// signaturePrefix marks the values that clients store for this adapter: thought signatures, and tool
+// signaturePrefix lets this adapter recognize its own values when a client sends them back in a later
+// turn. It starts thought signatures (Gemini's opaque tokens for a model's reasoning), and tool
 // call IDs that contain a signature.
 const signaturePrefix = "gemini_"
 

@@ -94,7 +94,8 @@ func newCert() tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// faultyAdapter is an adapter that returns the invalid reply that the call's model name selects.
+// faultyAdapter is an adapter that misbehaves on purpose. A test selects the kind of invalid reply through
+// the model name of its call.
 type faultyAdapter struct{ role string }
 
 func (l faultyAdapter) Info() provider.Info {

@@ -53,7 +53,7 @@ type Config struct {
 	TempDir      string        // existing directory in which socket directories are created
 	Log          *zap.Logger   // nil disables logging
 	StartTimeout time.Duration // time allowed for the start and the Describe call; default 30 s
-	CallTimeout  time.Duration // time allowed for one translation; default 10 s
+	CallTimeout  time.Duration // time allowed for one translation call to the plugin; default 10 s
 }
 
 // Launched is a running plugin process.

@@ -12,7 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk/wire"
 )
 
-// The translation of n bytes of events may be at most n*maxOutputInputRatio+maxExtraOutputBytes bytes long.
+// These constants keep a plugin from flooding the worker. Its translation of n bytes of stream events may
+// be at most n*maxOutputInputRatio+maxExtraOutputBytes bytes long.
 const (
 	maxExtraOutputBytes = 1 << 20
 	maxOutputInputRatio = 8
@@ -45,7 +46,7 @@ type stream struct {
 	contextErr func() error // Err of the call's context, to tell a canceled call from a failed plugin
 	cancel     context.CancelFunc
 
-	// The most recent values of the Delta fields that describe the whole response.
+	// The token usage of the whole response so far, as the plugin last reported it.
 	usage        *bulkhead.Usage
 	usageInvalid bool
 	outputTokens int64

@@ -81,7 +81,7 @@ func sanitizeFailure(f *provider.Failure) {
 	if f == nil {
 		return
 	}
-	if f.Kind != bulkhead.RateLimited { // a failure may report the provider's rate limit
+	if f.Kind != bulkhead.RateLimited { // RateLimited is kept, because the provider has rate limits too
 		f.Kind = sanitizeKind(f.Kind)
 	}
 	f.Code, f.Message = sanitizeCode(f.Code), sanitizeMessage(f.Message)

@@ -11,10 +11,11 @@ import (
 // part of the prompt or output count, and an "extra" count is in addition to it.
 type fieldKind uint8
 
-// The kinds before numCountKinds hold a number. The others need special parsing.
+// The kinds of fields in a provider's usage object. Those before numCountKinds hold a plain number. The
+// others hold an object, an array or a string.
 const (
 	promptCount                  fieldKind = iota // prompt tokens, usually including cached tokens
-	uncachedPromptCount                           // prompt tokens, excluding cache counts of the "extra" kinds
+	uncachedPromptCount                           // prompt tokens, without cache reads and writes that are reported separately
 	toolPromptCount                               // extra prompt tokens of tools that the provider ran
 	audioInput                                    // audio tokens included in the prompt
 	imageInput                                    // image tokens included in the prompt
@@ -35,13 +36,13 @@ const (
 	searchUnits                                   // Cohere's billing unit for reranking
 	numCountKinds
 
-	detailsObject       // an object with further counts
+	detailsObject       // a nested JSON object with more usage fields
 	promptDetails       // an object that breaks down the prompt tokens
 	outputDetails       // an object that breaks down the output tokens
 	promptBreakdown     // an array that breaks down the prompt tokens; see usageCounts.parseBreakdown
-	cacheReadBreakdown  // an array that breaks down the cache reads
+	cacheReadBreakdown  // an array that splits the tokens read from the cache by media type
 	outputBreakdown     // an array that breaks down the output tokens
-	cacheWriteBreakdown // an array that breaks down the cache writes
+	cacheWriteBreakdown // an array that splits the tokens written to the cache by time to live
 	iterationsArray     // an array of usage objects, one for each model call that the provider made
 	cacheInclusionMode  // a string that says whether the prompt count includes cached tokens
 	serviceTier         // the service tier in which the request was served
@@ -97,7 +98,8 @@ var usageFields = [...]struct {
 	{"thinking_tokens", reasoningIncludedInOutput},
 	{"server_tool_use", detailsObject},
 	{"web_search_requests", webSearches},
-	// compaction and advisors are counted only here: platform.claude.com/docs/en/build-with-claude/compaction
+	// Anthropic reports the tokens of its internal model calls (context compaction, advisor models) only
+	// in this field: platform.claude.com/docs/en/build-with-claude/compaction
 	{"iterations", iterationsArray},
 
 	// Gemini: ai.google.dev/api/generate-content#UsageMetadata
@@ -150,7 +152,7 @@ type usageCounts struct {
 	hasAnyTokenCount    bool                 // at least one count was reported, possibly 0
 	hasInvalidField     bool                 // a field had an invalid value and was ignored
 	serviceTier         string               // service tier; empty if none was reported
-	iterationsSum       bulkhead.Usage       // sum of the "iterations" array
+	iterationsSum       bulkhead.Usage       // total usage of the provider's internal model calls ("iterations")
 }
 
 // maxDetailsDepth is the nesting depth up to which objects inside a usage object are parsed.
@@ -248,7 +250,8 @@ func (c *usageCounts) parseIterations(list []byte, depth int) {
 	c.iterationsSum = sum
 }
 
-// breakdownLabels is a read-only table of the labels in a breakdown array. Tokens with any other
+// breakdownLabels maps the labels by which Gemini and Bedrock split a token count, a media type or a
+// cache lifetime, to the kind of count. The table is read-only. Tokens with any other
 // label are text.
 var breakdownLabels = map[string]fieldKind{
 	"AUDIO": audioInput,
@@ -321,7 +324,7 @@ func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, v
 	return u, consistent && !c.hasInvalidField
 }
 
-// moveTokens moves up to n tokens from the count *from to the count *to.
+// moveTokens reclassifies up to n tokens: it subtracts them from the count *from and adds them to *to.
 func moveTokens(to, from *int64, n int64) {
 	n = max(min(n, *from), 0)
 	*to += n

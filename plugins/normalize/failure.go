@@ -34,7 +34,7 @@ func ParseFailure(status int, body, request []byte) *provider.Failure {
 	}
 	blamesOtherField := field != "" && field != "model"
 	if code == bulkhead.CodeUpstreamNotFound && (blamesOtherField || strings.Contains(text, " with id '")) {
-		// The route is fine; the client referred to an object that does not exist.
+		// The model exists; it is an ID in the client's request that the provider did not find.
 		code = bulkhead.CodeUpstreamReferenceUnknown
 	}
 

@@ -56,7 +56,7 @@ var recordedErrors = []struct {
 	{"Bedrock behind a gateway", 400, `{"message":"Input is too long for requested model."}`, "400 context_length_exceeded", "reduce the length of the messages"},
 	{"MiniMax", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"invalid params, context window exceeds limit (2013)"}}`, "400 context_length_exceeded", "reduce the length of the messages"},
 
-	// Invalid requests keep the field, the limit and the actual value.
+	// For an invalid request, the client's error must name the field, its limit and the value that was sent.
 	{"OpenAI", 400, `{"error":{"message":"max_tokens is too large: 100000. This model supports at most 16384 completion tokens, whereas you provided 100000.","type":"invalid_request_error","param":"max_tokens","code":"invalid_value"}}`, "400 invalid_value max_tokens", ": field max_tokens, limit 16384, given 100000."},
 	{"OpenAI", 400, `{"error":{"message":"Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.","type":"invalid_request_error","param":"max_tokens","code":"unsupported_parameter"}}`, "400 unsupported_parameter max_tokens", ": field max_tokens, better use max_completion_tokens."},
 	{"OpenAI", 400, `{"error":{"message":"Invalid 'temperature': decimal above maximum value. Expected a value <= 2, but got 3 instead.","type":"invalid_request_error","param":"temperature","code":"decimal_above_max_value"}}`, "400 decimal_above_max_value temperature", ": field temperature, limit 2, given 3."},

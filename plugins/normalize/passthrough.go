@@ -13,7 +13,7 @@ import (
 type Passthrough struct {
 	reports           UsageReports
 	estimator         provider.OutputEstimator
-	generationStopped bool // the model has stopped generating, so further events go to Delta.Terminal
+	generationStopped bool // the model has stopped; further events are held back until usage is recorded
 	sawFinalEvent     bool // the final event has arrived
 }
 

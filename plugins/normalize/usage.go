@@ -30,7 +30,8 @@ type UsageReports struct {
 	serviceTier         string         // the most recently reported service tier
 }
 
-// defaultTier stands for a reported service tier that has no special price.
+// defaultTier is the internal name for any service tier that a provider bills at its standard price. It
+// distinguishes such a tier from "", which means that the provider reported none.
 const defaultTier = "usual"
 
 // parseTier converts a provider's service tier to its name in price books. Google prefixes its
@@ -102,7 +103,8 @@ func (r *UsageReports) AddChoices(list []byte) {
 	})
 }
 
-// Sum returns the merged counts of all reports so far, or zero counts if there were none.
+// Sum returns the token counts that result from merging all of the provider's usage reports so far, or
+// zero counts if there were none.
 func (r *UsageReports) Sum() bulkhead.Usage { return r.mergedUsage }
 
 // Usage returns the plausible part of all reports, or nil if there were none, and whether a count

@@ -1,6 +1,7 @@
 package openai
 
-// eventBuffer collects the events of one batch that are sent to the client. It copies nothing as
+// eventBuffer collects the server-sent events to forward to the client from one batch, a group of events
+// that was read from the provider together. It copies nothing as
 // long as they form one contiguous range of the batch, which is the common case.
 type eventBuffer struct {
 	batch      []byte
@@ -8,7 +9,7 @@ type eventBuffer struct {
 	buf        []byte // copy of the collected events; nil until a copy is needed
 }
 
-// reset empties the buffer and makes src its batch.
+// reset empties the buffer and prepares it to collect events from src, the provider's next group of events.
 func (b *eventBuffer) reset(src []byte) { *b = eventBuffer{batch: src} }
 
 // appendRange appends the unchanged events batch[start:end].

@@ -66,7 +66,8 @@ func locateFields(body []byte) (f requestFields, err error) {
 	return f, err
 }
 
-// recordOutputLimit stores s in the given group of f.outputLimits if key names an output limit.
+// recordOutputLimit stores the position s of a JSON value if key is max_tokens or an equivalent. group
+// says which object contains the key: the request itself, its "options" or its "extra_body".
 func (f *requestFields) recordOutputLimit(group int, key []byte, s byteRange) {
 	for i, name := range outputLimitNames {
 		if string(key) == name {
@@ -75,7 +76,8 @@ func (f *requestFields) recordOutputLimit(group int, key []byte, s byteRange) {
 	}
 }
 
-// recordNestedLimits records the output limits in the object at s in the given group. It ignores a
+// recordNestedLimits records the positions of max_tokens and its equivalents in the nested JSON object at
+// s. group says whether that object is the request's "options" or its "extra_body". It ignores a
 // value that is not an object.
 func (f *requestFields) recordNestedLimits(group int, body []byte, s byteRange) {
 	_ = rawjson.EachMember(s.slice(body), func(key []byte, start, end int) bool {

@@ -26,7 +26,7 @@ type chunkStream struct {
 	commonFields       []byte        // JSON fields of the first chunk that every chunk repeats, such as its ID
 	reports            normalize.UsageReports
 	sawTextAfterFinish bool        // text followed the last finish_reason
-	holdingFinalEvents bool        // further events go to terminalEvents instead of dataEvents
+	holdingFinalEvents bool        // the response is ending, so further events wait in terminalEvents
 	done               bool        // the response is complete
 	dataEvents         eventBuffer // events to send to the client at once (Delta.Data)
 	terminalEvents     eventBuffer // closing events, held until usage is recorded (Delta.Terminal)
@@ -216,7 +216,7 @@ type chunk struct {
 	textBytes  int64          // bytes of generated text
 	usage      []byte         // raw "usage" value
 	errorValue []byte         // raw "error" value of the chunk or of a choice; nil if there is none
-	edits      []rawjson.Edit // repairs to apply to the data
+	edits      []rawjson.Edit // changes to the event's JSON that fix defects on which SDKs fail
 }
 
 // parseChunk parses the data of one event, records its usage and collects the repairs that it needs.
@@ -377,7 +377,7 @@ func (s *choiceState) renumberToolCalls(c *chunk, at int, delta []byte) {
 			return true
 		}
 
-		// The difference of two capacities is the offset of a subslice.
+		// call shares memory with delta, so the difference of their capacities is its offset in delta.
 		e := rawjson.InsertMember(call, "index", strconv.FormatInt(index, 10))
 		if raw != nil {
 			start := cap(call) - cap(raw)

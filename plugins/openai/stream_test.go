@@ -136,7 +136,7 @@ func TestEndOfStreamIsDetectedAndMissingFinalEventsAreAdded(t *testing.T) {
 		name     string
 		endpoint bulkhead.Endpoint
 		in       string
-		data     string // expected Delta.Data, which the worker sends at once
+		data     string // events that must go to the client at once (Delta.Data)
 		terminal string
 		done     bool
 	}{
@@ -242,7 +242,8 @@ func TestEstimatedOutputTokensAreCappedByMaxTokens(t *testing.T) {
 }
 
 // translateInChunks translates a stream that arrives in chunks of size bytes. It returns the client's
-// events, with a marker before the terminal ones, and the last Delta. If clean is true, the transfer
+// events, with a separator before those that end the response, and the last Delta. If clean is true, the
+// transfer
 // ends normally.
 func translateInChunks(t *testing.T, in []byte, size int, e bulkhead.Endpoint, clean bool) (string, provider.Delta) {
 	var events sse.Splitter

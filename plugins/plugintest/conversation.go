@@ -56,7 +56,7 @@ type jsonObject = map[string]any
 
 // newWord returns a word that has not been used yet, and records it.
 func (g *conversationGenerator) newWord() string {
-	g.usedWords = append(g.usedWords, fmt.Sprintf("word%04d", len(g.usedWords))) // also valid base64
+	g.usedWords = append(g.usedWords, fmt.Sprintf("word%04d", len(g.usedWords))) // valid base64, so usable as media
 	return g.usedWords[len(g.usedWords)-1]
 }
 

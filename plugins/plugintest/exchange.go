@@ -94,7 +94,7 @@ func checkResponse(t *testing.T, a provider.Adapter, x Exchange) {
 }
 
 // checkStream translates the stream of x in batches of the given number of events. It returns the
-// client's events, with "|" before the terminal ones and without the generated values.
+// client's events without random IDs and timestamps, and with "|" before the events that end the response.
 func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string {
 	t.Helper()
 	s, err := a.Stream(testContext(t), &x.Call)
@@ -141,7 +141,8 @@ func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string
 // volatileValuePattern matches the parts of a response that differ between runs: random IDs and times.
 var volatileValuePattern = regexp.MustCompile(`[A-Za-z2-7]{26}|"created(_at)?":\d+`)
 
-// checkStreamEnd checks the last Delta of a stream, and the terminal and other events that the client got.
+// checkStreamEnd checks that a translated stream has ended correctly. last is the adapter's final result,
+// terminal holds the events that end the response, and data holds the events before them.
 func checkStreamEnd(t *testing.T, x Exchange, last provider.Delta, terminal, data string) {
 	t.Helper()
 	if !last.Done || terminal == "" {

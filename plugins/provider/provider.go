@@ -116,7 +116,8 @@ type Request struct {
 	// "seed". The client receives them in x-bulkhead-changed.
 	Changed []string
 
-	// Verbatim promises that Response.Body will be nil, which lets the worker forward a large
+	// Verbatim promises that the adapter will not change the provider's response body (Response.Body will
+	// be nil), which lets the worker forward a large
 	// response while it arrives. It is ignored for plugins.
 	Verbatim bool
 }
@@ -155,7 +156,7 @@ type Failure struct {
 	Code       bulkhead.Code
 	Message    string // shown to the client; must not contain a secret or an address
 	Param      string // field of the client's request that caused the error, if any
-	Retryable  bool   // another target, or a later attempt, may succeed
+	Retryable  bool   // another provider or model, or a later attempt, may succeed
 	NotCharged bool   // the provider certainly did not charge for the attempt
 	RetryAfter int64  // delay before a retry in milliseconds; 0 if unknown
 }

@@ -106,7 +106,7 @@ func (w *ErrorWriter) responsesErrorEvents(failure *bulkhead.Error) []byte {
 
 	var created []byte
 	if response.ID == "" {
-		// The SDKs reject a failure of a response that was never created.
+		// The SDKs reject response.failed unless response.created came first, so send that event too.
 		response.ID = "resp_" + strings.TrimPrefix(string(w.Request), "req_")
 		created = formatJSONEvent("response.created", responseEvent{"response.created", w.nextSequence, response})
 		w.nextSequence++

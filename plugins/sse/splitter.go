@@ -36,7 +36,7 @@ const (
 // ready for use. A Splitter is not safe for concurrent use.
 type Splitter struct {
 	buf           []byte // buf[eventStart:] is the incomplete event
-	eventStart    int    // number of bytes of buf that the last Feed returned
+	eventStart    int    // offset in buf of the incomplete event; Feed has returned the bytes before it
 	lineStart     int    // offset in buf[eventStart:] of the current line
 	searchedBytes int    // bytes of buf[eventStart:] already searched, so that small reads do not take quadratic time
 	bomChecked    bool   // the check for a byte order mark is done

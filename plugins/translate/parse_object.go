@@ -35,7 +35,7 @@ func UnsupportedField(field string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeUnsupportedParameter, message).WithParam(field)
 }
 
-// jsonObject is an object of the client's request whose fields have been added to
+// jsonObject is a JSON object of the client's request that is being parsed. Its unread fields are kept in
 // Request.unhandledFields. Each take method removes the field that it returns, and returns the zero value
 // for an absent field. An object that the client did not send behaves like an empty one.
 type jsonObject struct {

@@ -40,7 +40,7 @@ func (p *parser) addParts(role string, parts ...Part) {
 		case part.isEmpty():
 		case part.Kind == ToolResult:
 			p.toolResultsByID[part.ID] = append(p.toolResultsByID[part.ID], part)
-			p.request.appendParts(User, part) // ends the assistant's message; orderToolResults moves it later
+			p.request.appendParts(User, part) // orderToolResults later moves this tool result behind its call
 		case part.Kind == Thinking || part.Kind == ToolCall || role == "assistant":
 			p.request.appendParts(Assistant, part)
 		case !system:

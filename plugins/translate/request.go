@@ -33,7 +33,7 @@ type Request struct {
 	Stream          bool
 	Changed         []string // fields that were adapted or dropped; copied to provider.Request.Changed
 
-	unhandledFields map[string]json.RawMessage // fields that have not been handled yet, by path; see TakeField
+	unhandledFields map[string]json.RawMessage // request fields that neither parser nor adapter has read, by path
 }
 
 // Role identifies the author of a Message.
@@ -57,13 +57,13 @@ type PartKind uint8
 
 // The kinds of parts. Tool results are the first parts of a User message.
 const (
-	Text       PartKind = iota // sets Text
-	Image                      // sets Media
-	Document                   // sets Media
-	Audio                      // sets Media
-	Thinking                   // sets Text and Signature; redacted thinking has only a Signature
-	ToolCall                   // sets ID, Name and Arguments
-	ToolResult                 // sets Parts and Failed, and the ID and Name of the call
+	Text       PartKind = iota // plain text in Part.Text
+	Image                      // the content is in Part.Media
+	Document                   // the content is in Part.Media
+	Audio                      // the content is in Part.Media
+	Thinking                   // model reasoning in Part.Text and Part.Signature; redacted thinking has only a Signature
+	ToolCall                   // the model calls a tool; uses Part.ID, Part.Name and Part.Arguments
+	ToolResult                 // a tool's output in Part.Parts and Part.Failed; ID and Name are those of the call
 )
 
 // Part is one content part of a Message.
@@ -96,7 +96,7 @@ type Tool struct {
 	Description string
 	Schema      json.RawMessage // JSON Schema of the arguments; may be nil
 	Strict      bool            // the arguments must match Schema exactly
-	Cache       string          // cache breakpoint after this tool; see Part.Cache
+	Cache       string          // time to live of a prompt cache breakpoint after this tool; empty if none
 }
 
 // ToolChoice restricts which tools the model calls. The zero value lets the model decide.

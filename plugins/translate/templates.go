@@ -53,7 +53,7 @@ type blockTemplates struct {
 	afterText    string // events after the last text delta
 	closeEvents  string // events that close the block
 	completeItem string // the complete block as it appears in a response
-	contentPart  string // the content part inside item; omitted while the block has no text
+	contentPart  string // template of the text part nested in completeItem; omitted if there is no text
 }
 
 // expandTemplate returns template with its variables replaced; apiTemplates lists them. s is the text of
@@ -93,7 +93,8 @@ func (w *Writer) expandTemplate(template string, b *block, s string) string {
 	})
 }
 
-// joinItems renders the blocks whose kind is in the range from..to and joins them with separator.
+// joinItems renders as JSON the response's content blocks (text, thinking, tool calls) whose kind is in
+// the range from..to, and joins them with separator.
 func (w *Writer) joinItems(from, to blockKind, separator string) string {
 	var items []string
 	for _, b := range w.blocks {
@@ -129,7 +130,7 @@ func (w *Writer) renderUsage() string {
 	if u.OutputTokens() == 0 {
 		u.Output = w.estimator.Output()
 	}
-	if !w.hasFinishReason { // LangChain sums the usage of the first and last events
+	if !w.hasFinishReason { // LangChain adds up the usage of the first and last events, so avoid double counting
 		u.Output, u.Reasoning = 0, 0
 	}
 	written := u.CacheWrite + u.CacheWriteHour

@@ -50,10 +50,10 @@ type Writer struct {
 	templates      *apiTemplates
 	nonStreaming   bool              // the response is one JSON document, so no events are written
 	singleToolCall bool              // drop tool calls after the first, because few providers can disable parallel calls
-	templateVars   map[string]string // template variables of the response
+	templateVars   map[string]string // values of response-wide placeholders, such as $model, in the templates
 
 	blocks            []*block
-	openBlockIndex    int    // index of the open block; later blocks are buffered tool calls
+	openBlockIndex    int    // index of the block being streamed; later blocks are buffered tool calls
 	toolCallCount     int    // number of tool calls so far
 	pendingWhitespace string // whitespace that has arrived after the last block and has not been sent
 
@@ -94,7 +94,7 @@ type block struct {
 	id           string            // the tool call's ID as the client sees it
 	text         []byte            // the text, or the arguments of the tool call
 	sentBytes    int               // number of bytes of text that have been sent to the client
-	templateVars map[string]string // template variables of the block
+	templateVars map[string]string // values of this block's placeholders, such as $name, in the templates
 }
 
 // Text appends a piece of text. Whitespace alone, which some models produce before a tool call,
@@ -181,7 +181,7 @@ func (w *Writer) Finish(reason FinishReason, sequence string) {
 	w.templateVars["sequence"] = "null"
 	switch {
 	case reason == Stopped && w.toolCallCount > 0:
-		reason = ToolCalls // agents run tool calls only with this reason
+		reason = ToolCalls // coding agents run the tools only if the finish reason says so
 	case reason == ToolCalls && w.toolCallCount == 0:
 		reason = Stopped
 	case reason == Stopped && sequence != "":
@@ -299,7 +299,8 @@ func (w *Writer) flushText(b *block, end int) {
 	b.sentBytes = end
 }
 
-// closeBlock closes the open block and opens the next buffered one, if any.
+// closeBlock ends the content block that is being streamed to the client, and starts the next buffered
+// tool call, if any.
 func (w *Writer) closeBlock() {
 	b := w.blocks[w.openBlockIndex]
 	b.templateVars["status"] = w.reason.status()

@@ -33,7 +33,8 @@ func newCall(e bulkhead.Endpoint, showUsage bool) *provider.Call {
 		`{"type":"custom","name":"patch"},{"type":"custom","custom":{"name":"edit"}},{"type":"namespace","name":"files"}]}`), IncludeUsage: showUsage}
 }
 
-// eventsFor returns one event for each step, with comments between them.
+// eventsFor returns a fake provider stream with one server-sent event for each scripted Writer call in
+// steps, and SSE comment lines between the events.
 func eventsFor(steps []writerStep) (out []byte) {
 	for i := range steps {
 		out = fmt.Appendf(out, ": ping\n\ndata: %d\n\n", i)
@@ -51,7 +52,8 @@ func replaySteps(steps []writerStep) func(*sse.Event, *translate.Writer) error {
 	}
 }
 
-// stream translates steps in batches of the given number of events, and then ends the stream.
+// stream runs the scripted Writer calls in steps as a streamed response, batch events at a time, and then
+// ends the stream. It returns the events that the client receives and the last Delta.
 func stream(t *testing.T, c *provider.Call, steps []writerStep, batch int) (data []byte, last provider.Delta) {
 	t.Helper()
 	s := translate.NewStream(context.Background(), c, replaySteps(steps))

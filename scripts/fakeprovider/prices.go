@@ -8,7 +8,7 @@ import (
 // Meter is a separately priced kind of usage.
 type Meter int
 
-// Each token is counted by exactly one meter.
+// The separately priced kinds of usage. Each token belongs to exactly one of them.
 const (
 	UncachedInput Meter = iota // input that is neither read from nor written to a cache
 	CacheRead                  // input read from a cache
@@ -46,7 +46,8 @@ type Charge struct {
 // Free reports whether nothing is charged.
 func (c *Charge) Free() bool { return c.Tokens == [NumMeters]int64{} }
 
-// Price returns the cost in USD of a number of units of a meter. It panics if the model is unknown.
+// Price returns the cost in USD of the given number of tokens (or web searches) of the usage kind m. It
+// panics if the model is unknown.
 func Price(model string, m Meter, tokens int64) *big.Rat {
 	p, ok := new(big.Rat).SetString(listPrices()[model][m])
 	if !ok {

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// respond writes the response for a charge, and breaks it off if the charge's fault says so.
+// respond writes a response whose token counts are those of the billing record c. It stops midway if the
+// fault that c simulates requires that.
 func (p *Provider) respond(w http.ResponseWriter, r *http.Request, c *Charge, stream bool, rng *rand.Rand) {
 	switch c.Fault {
 	case NoResponse:

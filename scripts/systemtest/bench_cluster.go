@@ -17,7 +17,8 @@ type clusterBench struct {
 	cluster      *cluster
 	keysByTenant map[string]string // API key by tenant
 
-	// unaffectedTenantErrors counts failed requests of tenants that a node loss or a flood must not affect.
+	// unaffectedTenantErrors counts the failed requests of tenants that should notice nothing when another
+	// tenant's node is killed or another tenant floods the gateway with requests.
 	unaffectedTenantErrors int
 }
 
@@ -76,7 +77,8 @@ func (b *clusterBench) addTenant(name string, dedicated bool, pinnedTo *node) er
 	return err
 }
 
-// createPinnedTenants creates two tenants of each tier on the first node.
+// createPinnedTenants creates two tenants of each tier (standard and dedicated) that may run only on the
+// first node.
 func (b *clusterBench) createPinnedTenants() error {
 	for _, t := range []struct {
 		name      string
@@ -169,7 +171,8 @@ func (b *clusterBench) measureReplication() error {
 	return nil
 }
 
-// printFloodEffect measures the victim without and with a flood from the attacker, and prints a row.
+// printFloodEffect measures the victim tenant's latency, first alone and then while the attacker tenant
+// floods the gateway with requests, and prints both as a table row.
 func (b *clusterBench) printFloodEffect(rowName string, attacker, victim loadTarget) error {
 	steady := []string{"-rate", "20", "-d", fullOrShort(b.bench, "8s", "1500ms"), "-timeout", "20s", "-max-tokens", "256"}
 	if _, err := b.runLoad(victim, slices.Concat(steady, []string{"-d", "500ms"})...); err != nil {

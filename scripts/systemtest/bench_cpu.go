@@ -92,7 +92,8 @@ func (b *bench) compareWithOtherGateway() error {
 	return nil
 }
 
-// startOtherGateway runs the -peer command on the gateway's CPU.
+// startOtherGateway starts the gateway product to compare with, whose command line is in the flag -peer,
+// on the CPU that is otherwise used for Bulkhead.
 func (b *bench) startOtherGateway() (loadTarget, error) {
 	port, err := testbed.FreePort()
 	if err != nil {
@@ -111,7 +112,8 @@ func (b *bench) startOtherGateway() (loadTarget, error) {
 var promptWithPersonalData = " Charge 4539 1488 0343 6467 and tell ann.lee@bank.example. " +
 	strings.Repeat("The client asks about the fees of the account and the rate of the loan; see section 12. ", 12)
 
-// measureMasking prints the CPU cost of all detectors, and their delay of a stream's first text.
+// measureMasking prints the CPU cost of masking personal data and secrets with all detectors enabled, and
+// how much that delays the first text of a stream.
 func (b *bench) measureMasking() error {
 	tenants := []struct{ name, masking string }{
 		{"unmasked", ""},

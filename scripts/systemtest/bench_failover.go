@@ -14,10 +14,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// measureTimeAfterEvent is how long a measurement continues after the event that it observes.
+// measureTimeAfterEvent is how long latency measurements continue after a disruption such as a failover.
 const measureTimeAfterEvent = 500 * time.Millisecond
 
-// warmUpTime returns how long a measurement runs before the event that it observes.
+// warmUpTime returns how long latencies are measured before a disruption such as a node kill or a drain.
 func (b *clusterBench) warmUpTime() time.Duration {
 	return fullOrShort(b.bench, 4*time.Second, time.Second)
 }
@@ -221,7 +221,8 @@ func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
 	return loss, errors.Join(owner.startAndWait(), b.cluster.waitUntilHealthy(0))
 }
 
-// printNodeLosses prints one row and returns the number of failed bystander requests.
+// printNodeLosses prints a table row that summarizes the effects of repeated node kills. It returns the
+// number of failed requests of bystanders, the tenants on the nodes that were not killed.
 func printNodeLosses(rowName string, losses []nodeLoss) int {
 	var recoveries []time.Duration
 	var longest, p99Before, ratios []float64
@@ -270,7 +271,8 @@ func (b *clusterBench) measurePlannedOperations() error {
 	return nil
 }
 
-// printPlannedOperation prints one row. during has one window for each repetition of the operation.
+// printPlannedOperation prints a table row with the request latencies before and during a node drain or a
+// leadership transfer. during has one element for each repetition of the operation.
 func printPlannedOperation(rowName string, before, during []windowSummary) {
 	var usual, longest []float64
 	failed := 0

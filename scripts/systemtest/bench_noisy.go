@@ -16,9 +16,9 @@ import (
 // noisyNeighbor is one way in which a tenant misbehaves on 256 connections.
 type noisyNeighbor struct {
 	name        string
-	isBaseline  bool     // the baseline without a neighbor
+	isBaseline  bool     // no tenant misbehaves; this is the reference measurement
 	flags       []string // additional loadgen flags
-	killPlugins bool     // its plugin process is killed continuously
+	killPlugins bool     // the test keeps killing the misbehaving tenant's plugin process
 }
 
 // noisyNeighbors lists the kinds of misbehavior to measure. The first entry is the baseline without any.
@@ -89,7 +89,8 @@ func (b *bench) measureNoisyNeighbors() error {
 	return errors.Join(violations...)
 }
 
-// createNeighborTenants creates both tenants. The attacker has a second model, "plugin", whose
+// createNeighborTenants creates the two tenants of the noisy neighbor benchmark: the misbehaving attacker
+// and the well-behaved victim. The attacker has a second model, "plugin", whose
 // adapter runs as a plugin process.
 func (b *bench) createNeighborTenants() (attacker, victim loadTarget, err error) {
 	cli := b.node.CLI()

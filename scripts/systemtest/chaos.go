@@ -23,7 +23,7 @@ const maxProcessMemoryMiB = 512
 const powerCutDiskSize = 4 << 30
 
 // nodeChaos crashes a single node under load. It then compares the responses that clients
-// received, the calls that the provider charged, and the node's request log and ledger.
+// received, the calls that the provider charged, and the node's request log and billing totals.
 type nodeChaos struct {
 	*harness
 	node       *node

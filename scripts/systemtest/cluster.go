@@ -29,7 +29,7 @@ type cluster struct {
 	keyFile         string
 	tokenFile       string
 	adminToken      string
-	lastNodeNumber  int // node IDs are never reused
+	lastNodeNumber  int // number in the newest node's ID; only grows, so that IDs are never reused
 	unexpectedExits int // how often waitUntilHealthy had to restart a node
 }
 
@@ -146,7 +146,8 @@ func (c *cluster) waitUntilHealthy(maxLag int64) error {
 // checkHealth requires a leader, every running node to be a live voter, every tenant to be placed,
 // and every journal to be fully replicated.
 func (c *cluster) checkHealth(status testbed.ClusterStatus, maxLag int64) error {
-	// A replica that is being repaired belongs to a voter, but cannot replace a lost one yet.
+	// Being a Raft voter is not enough: while a node's journal copies are being repaired, the cluster cannot
+	// yet tolerate the loss of another node.
 	for _, member := range status.Nodes {
 		if member.ReplicaLag > maxLag {
 			return fmt.Errorf("the replicas on %s lag by %d records", member.ID, member.ReplicaLag)

@@ -40,7 +40,7 @@ type clusterChaos struct {
 	tenants        []*chaosTenant
 	traffic        *traffic
 	admins         *simulatedAdmins
-	outagesByFault map[string][]time.Duration // by fault name: the longest outage of each injection
+	outagesByFault map[string][]time.Duration // by fault name: the longest tenant outage each time it was injected
 }
 
 func clusterChaosTenants() []*chaosTenant {

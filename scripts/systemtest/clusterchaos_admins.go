@@ -70,7 +70,7 @@ func (a *simulatedAdmins) runKeyLifecycle(admin int, tenant string) {
 		KeyID: key.ID, Action: invariant.CreateKey, OK: true, Begin: begin, End: time.Now().UnixMicro(), Client: admin,
 	})
 
-	firstUser := 10 * (admin + 1) // Client numbers must not collide with those of administrators.
+	firstUser := 10 * (admin + 1) // Users and administrators need distinct client IDs in the recorded history.
 	var users sync.WaitGroup
 	for user := range usersPerKey {
 		users.Go(func() {

@@ -55,7 +55,7 @@ type burstCounts struct {
 	// Counted by the provider.
 	providerCalls, providerCompleted, providerTokens int64
 
-	// Counted in the request log and the ledger.
+	// Counted by the gateway, in its request log and its billing totals.
 	admitted       int64 // requests that passed the limits
 	served         int64
 	loggedTokens   int64
@@ -156,7 +156,8 @@ func (e *exactLimitsTest) runBurst(c limitCase, requests int64) (burstCounts, er
 
 	loads := [][]string{{"-burst", "-n", fmt.Sprint(requests)}}
 	if c.abortSome {
-		// Sequential requests afterwards use up the reservations that aborted requests released.
+		// Aborted requests give back part of the limit that they had reserved. Sequential requests after the
+		// burst use up that remainder.
 		loads[0] = append(loads[0], "-cancel", "0.2")
 		loads = append(loads, []string{"-c", "1", "-n", fmt.Sprint(2 * c.allowedRequests)})
 	}
@@ -180,7 +181,7 @@ func (x *burstCounts) addClientCounts(result record.LoadResult) {
 	x.otherErrors += int64(result.Errors.Total() - rejected)
 }
 
-// addServerCounts waits until the tenant's log and the ledger agree, and then adds their counts
+// addServerCounts waits until the tenant's request log and the billing totals agree, and then adds their counts
 // and the provider's to x.
 func (e *exactLimitsTest) addServerCounts(tenant string, x *burstCounts) error {
 	var log invariant.Log

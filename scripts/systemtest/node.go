@@ -16,10 +16,11 @@ import (
 // requestTimeout bounds a single request that the test process sends itself.
 const requestTimeout = 20 * time.Second
 
-// node is a testbed.Node with fixed ports, a placement and optionally a simulated disk.
+// node is a gateway node under test. It has fixed ports, runs on a chosen simulated host or CPU, and may
+// have a simulated disk.
 type node struct {
 	*testbed.Node
-	placement machine.Placement // applies from the next start
+	placement machine.Placement // simulated host, CPU and clock offset for the node's next start
 	disk      *machine.Disk     // nil unless the data directory is on a simulated disk
 	shouldRun bool              // the test has started the node and not stopped it since
 }
@@ -47,7 +48,7 @@ func (h *harness) newNode(name string, placement machine.Placement) (*node, erro
 	return n, nil
 }
 
-// startDevNode starts `bulkhead dev` with the gateway's placement and waits until it is ready.
+// startDevNode starts `bulkhead dev` with the CPU pinning meant for the gateway and waits until it is ready.
 func (h *harness) startDevNode(name string) (*node, error) {
 	n, err := h.newNode(name, h.layout.Gateway)
 	if err != nil {

@@ -15,7 +15,8 @@ const (
 	soakTenantCount = 8
 	soakSampleCount = 60
 
-	// soakIdleTimeout makes all tenants but the first hibernate between waves of load, so that the
+	// soakIdleTimeout is so short that the workers of all tenants but the first stop between waves of load.
+	// As a result, the
 	// test also covers starting and stopping workers.
 	soakIdleTimeout = time.Second
 
@@ -24,7 +25,7 @@ const (
 )
 
 // resourceSample holds the resource usage of a node at one moment. The worker is that of the
-// tenant that never hibernates.
+// one tenant whose worker is never stopped for being idle.
 type resourceSample struct {
 	elapsed                  time.Duration
 	supervisorKiB, workerKiB int64

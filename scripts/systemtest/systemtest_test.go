@@ -32,7 +32,7 @@ func TestFaultsAreSelectedByUniqueName(t *testing.T) {
 			t.Errorf("-only %s selects %v, %v", f.name, selected, err)
 		}
 	}
-	for _, only := range []string{"unknown", "upgrade"} { // "upgrade" requires -other.
+	for _, only := range []string{"unknown", "upgrade"} { // The fault "upgrade" needs a second build (flag -other).
 		if _, err := selectFaults(&options{selectedCaseNames: only}); err == nil {
 			t.Errorf("-only %s was accepted", only)
 		}

@@ -16,7 +16,7 @@ const (
 type Tenant struct {
 	Name        string
 	Limits      string // YAML flow mapping, such as "{concurrency: 1}"; empty means no limits
-	IdleTimeout string // duration after which the worker hibernates; empty means never
+	IdleTimeout string // idle time after which the tenant's worker is stopped; empty means never
 	ExtraSpec   string // appended to the tenant's spec; starts with a comma
 }
 

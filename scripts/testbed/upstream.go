@@ -110,8 +110,8 @@ type Directive struct {
 	Chunks       int   // chunks: the number of content events in a chat stream
 
 	status           int    // status: the HTTP status
-	gateName         string // gate: blocks before the response, or after the first event of a stream
-	redirectTo       string // to: responds with a redirect
+	gateName         string // gate: name of a Gate to wait at before responding, or after a stream's first event
+	redirectTo       string // to: URL to which the response redirects
 	abortMidResponse bool   // cut: closes the connection in the middle of the response
 	rawUsage         string // usage: replaces the usage object
 }

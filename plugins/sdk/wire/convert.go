@@ -35,7 +35,7 @@ func (w *Info) Provider() provider.Info {
 	return i
 }
 
-// FromCall converts a client's call to its protobuf message. The body is not copied.
+// FromCall converts a client's request (provider.Call) to its protobuf message. The body is not copied.
 func FromCall(c *provider.Call) *Call {
 	return &Call{
 		Endpoint: string(c.Endpoint), Model: c.Model, Body: c.Body, Stream: c.Stream,

@@ -88,7 +88,8 @@ func (adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, e
 	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return readResponse(e.Data, w) }), nil
 }
 
-// readResponse passes a response body, or the data of one event, to w.
+// readResponse decodes the provider's response body, or the data of one stream event, and writes its
+// content to w, which renders it in the client's API.
 func readResponse(data []byte, w *translate.Writer) error {
 	var response struct {
 		Text  string

@@ -42,7 +42,8 @@ func (c *connection) close() {
 	}
 }
 
-// exchange holds the plan for one request and the observed response.
+// exchange holds how one request is to be sent (when, streamed or not, aborted or not) and what was
+// observed of its response.
 type exchange struct {
 	start       time.Time // scheduled start
 	stream      bool

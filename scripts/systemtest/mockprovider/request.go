@@ -29,7 +29,7 @@ type directive struct {
 	chunkBytes   int           // s: content size of each event
 	hang         bool          // h: never respond
 	status       int           // e: HTTP status
-	label        string        // k: label for the counters and the call log
+	label        string        // k: name under which the request is counted and logged
 	omitUsage    bool          // u=0: leave out the usage object
 	inputTokens  int           // i: reported input tokens
 	outputTokens int           // o: reported output tokens

@@ -34,13 +34,13 @@ type toolCall struct{ ID, Arguments string }
 // featureTest checks one feature with one model. It returns nil if the feature works.
 type featureTest func(s *session, model string) error
 
-// feature is one row of the compatibility matrix for each client.
+// feature is a named API capability, such as tool use, with the test that checks whether it works in an SDK.
 type feature struct {
 	name string
 	test featureTest
 }
 
-// session is the context in which a featureTest runs.
+// session holds what a featureTest needs to send requests: the SDK client under test and the model names.
 type session struct {
 	context.Context
 	*client

@@ -17,7 +17,7 @@ type History struct {
 	// call whose response no client received completely.
 	Durable bool
 
-	// TokenLimit bounds the tokens of the entire history. 0 means no limit.
+	// TokenLimit is the most tokens that the tenant may use during the whole test. 0 means no limit.
 	TokenLimit int64
 
 	Requests []record.ClientRequest
@@ -48,7 +48,8 @@ func CheckBilling(h History) []error {
 	return violations
 }
 
-// checkResponses compares the clients' view with the log. It returns the set of request IDs whose
+// checkResponses compares the responses that clients received with the gateway's request log, and reports
+// each mismatch. It returns the set of request IDs whose
 // response was received completely.
 func (h History) checkResponses(report func(format string, args ...any)) map[string]bool {
 	acknowledged := map[string]bool{}
@@ -72,7 +73,8 @@ func (h History) checkResponses(report func(format string, args ...any)) map[str
 	return acknowledged
 }
 
-// checkCalls compares the provider's view with the log and the limit. It returns the set of
+// checkCalls compares the calls that the provider charged with the gateway's request log and the tenant's
+// token limit, and reports each violation. It returns the set of
 // attempt IDs that the provider charged.
 func (h History) checkCalls(acknowledged map[string]bool, report func(format string, args ...any)) map[string]bool {
 	charged := map[string]bool{}

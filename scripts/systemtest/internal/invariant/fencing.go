@@ -35,12 +35,14 @@ type epochSpan struct {
 	firstCall, lastCall Call
 }
 
-// wasSentAfterStart reports whether call arrived too late to have been sent before the span began.
+// wasSentAfterStart reports whether call reached the provider so long after the first call of the worker
+// run s that network delay cannot explain it, so that it must have been sent after that run began.
 func (s epochSpan) wasSentAfterStart(call Call) bool {
 	return call.ArrivalMicros > s.firstCall.ArrivalMicros+maxCallTransitMicros
 }
 
-// millisAfterStart returns the time from the first call of the span to call.
+// millisAfterStart returns how many milliseconds after the first provider call of the worker run s the
+// given call arrived.
 func (s epochSpan) millisAfterStart(call Call) int64 {
 	return (call.ArrivalMicros - s.firstCall.ArrivalMicros) / 1000
 }

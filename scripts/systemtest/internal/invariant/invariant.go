@@ -42,7 +42,7 @@ func parseAttemptID(id string) (requestID string, attempt int) {
 }
 
 // ReadCalls reads the mock provider's call log and groups the calls by tenant, which the tests use
-// as the label. hostsByIP may be nil.
+// as each call's label. hostsByIP maps callers' IP addresses to node names, and may be nil.
 func ReadCalls(path string, hostsByIP map[string]string) (map[string][]Call, error) {
 	lines, err := record.ReadLines[record.ProviderCall](path)
 	if err != nil {
@@ -86,7 +86,8 @@ func NewLog(records []testbed.LogRecord) Log {
 	return log
 }
 
-// Totals are the sums that a tenant's request log and the ledger must agree on.
+// Totals are the sums that a tenant's request log and the ledger (the cluster's billing totals) must
+// agree on.
 type Totals struct{ Requests, Served, InputTokens, OutputTokens int64 }
 
 // Totals sums up all records.

@@ -16,7 +16,8 @@ import (
 // Self is the path under which the current program can re-execute itself.
 const Self = "/proc/self/exe"
 
-// The first arguments that select a helper in RunHelper.
+// When this program re-executes itself as a helper process, its first argument is one of these values,
+// which tells RunHelper what to do.
 const (
 	placementHelperArg = "helper:place"
 	initHelperArg      = "helper:init"
@@ -28,7 +29,8 @@ const inNamespacesEnvVar = "BULKHEAD_SYSTEMTEST_CONFINED"
 // netnsDir is the directory of iproute2's named network namespaces.
 const netnsDir = "/run/netns"
 
-// RunHelper takes over the process if Placement.Command or Confine started it as a helper, and
+// RunHelper must be called early in main. Placement.Command and Confine re-execute this program as a
+// helper that sets up namespaces and scheduling. In such a process, RunHelper does that work and
 // then never returns. Otherwise it does nothing.
 func RunHelper() {
 	if len(os.Args) < 3 {
