@@ -20,7 +20,7 @@ func BenchmarkQuorumAppend(b *testing.B) {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
 			plain := measurePlainSyncs(b, size, b.N)
 			tc := newTestCluster(b, 3)
-			o, err := tc.startPrimary(0, OwnerConfig{})
+			o, err := tc.startOwner(0, OwnerConfig{})
 			must(b, err)
 			must(b, o.waitForCatchUp("n1"))
 			must(b, o.waitForCatchUp("n2"))
@@ -48,7 +48,7 @@ func BenchmarkQuorumAppend(b *testing.B) {
 // so that the stream is pipelined and one sync on a peer covers several groups.
 func BenchmarkQuorumThroughput(b *testing.B) {
 	tc := newTestCluster(b, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(b, err)
 	must(b, o.waitForCatchUp("n1"))
 	must(b, o.waitForCatchUp("n2"))
@@ -64,7 +64,7 @@ func BenchmarkQuorumThroughput(b *testing.B) {
 }
 
 // writeAndSyncConcurrently appends a record and syncs it locally while waiting for the quorum.
-func (o *testPrimary) writeAndSyncConcurrently(size int) error {
+func (o *testOwner) writeAndSyncConcurrently(size int) error {
 	if err := o.writer.write([]uint64{1}, size); err != nil {
 		return err
 	}

@@ -139,8 +139,8 @@ func (tc *testCluster) voters() (all []command.Replica) {
 	return all
 }
 
-// testPrimary is a fake worker together with the Store.Replicate call that serves it.
-type testPrimary struct {
+// testOwner is a fake worker together with the Store.Replicate call that serves it.
+type testOwner struct {
 	node     *testNode
 	writer   *journalWriter
 	sock     *chunkSocket
@@ -151,8 +151,8 @@ type testPrimary struct {
 	once     sync.Once
 }
 
-// startPrimary fails the tenant over to node i in a new epoch and starts a fake worker there.
-func (tc *testCluster) startPrimary(i int, cfg OwnerConfig) (*testPrimary, error) {
+// startOwner fails the tenant over to node i in a new epoch and starts a fake worker there.
+func (tc *testCluster) startOwner(i int, cfg OwnerConfig) (*testOwner, error) {
 	tc.epoch++
 	n := tc.nodes[i]
 	if cfg.Voters == nil {
@@ -164,7 +164,7 @@ func (tc *testCluster) startPrimary(i int, cfg OwnerConfig) (*testPrimary, error
 		return nil, err
 	}
 	here, there := net.Pipe()
-	o := &testPrimary{node: n, sock: newChunkSocket(here), acks: make(chan uint64, 1<<16), done: make(chan struct{})}
+	o := &testOwner{node: n, sock: newChunkSocket(here), acks: make(chan uint64, 1<<16), done: make(chan struct{})}
 	dir, err := Disk().OpenDir(n.journalDir(), true)
 	if err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func (tc *testCluster) startPrimary(i int, cfg OwnerConfig) (*testPrimary, error
 	return o, o.write(1, 0)
 }
 
-func (o *testPrimary) close() {
+func (o *testOwner) close() {
 	o.once.Do(func() {
 		o.sock.Close()
 		<-o.done
@@ -207,7 +207,7 @@ func (o *testPrimary) close() {
 }
 
 // write appends a batch of n records, syncs, and waits for the quorum.
-func (o *testPrimary) write(n, padding int) error {
+func (o *testOwner) write(n, padding int) error {
 	var ids []uint64
 	for range n {
 		o.node.cluster.lastRecordID++
@@ -223,7 +223,7 @@ func (o *testPrimary) write(n, padding int) error {
 }
 
 // waitForAck waits until a quorum has acknowledged record seq.
-func (o *testPrimary) waitForAck(seq uint64) error {
+func (o *testOwner) waitForAck(seq uint64) error {
 	timeout := time.After(time.Minute)
 	for o.ackedSeq < seq {
 		select {
@@ -240,17 +240,17 @@ func (o *testPrimary) waitForAck(seq uint64) error {
 }
 
 // waitForCatchUp waits until the peer has acknowledged every record and counts toward the quorum.
-func (o *testPrimary) waitForCatchUp(node string) error {
+func (o *testOwner) waitForCatchUp(node string) error {
 	return o.waitForPeer(node, func(p PeerStatus) bool { return p.Connected && p.Counted && p.Acked == o.writer.journal.head.Seq })
 }
 
 // waitForDisconnect waits until the replicating node has noticed that the peer is unreachable.
-func (o *testPrimary) waitForDisconnect(node string) error {
+func (o *testOwner) waitForDisconnect(node string) error {
 	return o.waitForPeer(node, func(p PeerStatus) bool { return !p.Connected })
 }
 
 // waitForPeer waits until the status that the replicating node reports for the peer satisfies the condition.
-func (o *testPrimary) waitForPeer(node string, condition func(PeerStatus) bool) error {
+func (o *testOwner) waitForPeer(node string, condition func(PeerStatus) bool) error {
 	err := testbed.WaitFor(time.Minute, "the expected status of "+node, func() bool {
 		status, _ := o.node.store.Status(tenant)
 		return slices.ContainsFunc(status.Peers, func(p PeerStatus) bool { return p.Replica.Node == node && condition(p) })
@@ -275,7 +275,7 @@ func (n *testNode) waitForError(target error) {
 
 // writeSeveralSegments writes more than maxRecentChunkBytes, which fills several segments, so that
 // a lagging peer must be served from disk. Under -short it writes fewer and larger records.
-func (o *testPrimary) writeSeveralSegments(t testing.TB) {
+func (o *testOwner) writeSeveralSegments(t testing.TB) {
 	t.Helper()
 	groups, minPadding := 300, 0
 	if testing.Short() {
@@ -326,14 +326,14 @@ func must(t testing.TB, err error) {
 
 func TestFailoverKeepsRecordsAndFencesOldWriter(t *testing.T) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
 	tc.requireSameSegments(0, 1, 2)
 	head := o.writer.journal.head
-	o2, err := tc.startPrimary(1, OwnerConfig{}) // fences the worker on n0
+	o2, err := tc.startOwner(1, OwnerConfig{}) // fences the worker on n0
 	must(t, err)
 	<-o.done
 	if !errors.Is(o.err, ErrFenced) {
@@ -353,7 +353,7 @@ func TestFailoverWithStaleEpochReportsHighestEpochKnownToReplicas(t *testing.T) 
 	t.Parallel() // waits for the quorum timeout
 	tc := newTestCluster(t, 3)
 	tc.epoch = 29
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 20 {
 		must(t, o.write(2, 500))
@@ -394,7 +394,7 @@ func TestFailoverWithStaleEpochReportsHighestEpochKnownToReplicas(t *testing.T) 
 func TestLaggingReplicaCatchesUp(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(2, 100))
 	must(t, o.waitForCatchUp("n2"))
@@ -408,7 +408,7 @@ func TestLaggingReplicaCatchesUp(t *testing.T) {
 	must(t, o.write(1, 0)) // a quorum is now impossible without n2
 	o.close()
 	tc.nodes[0].stop()
-	if _, err := tc.startPrimary(2, OwnerConfig{Voters: voters}); !errors.Is(err, ErrNoQuorum) {
+	if _, err := tc.startOwner(2, OwnerConfig{Voters: voters}); !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("failover without a quorum: %v", err)
 	}
 	var e *bulkhead.Error

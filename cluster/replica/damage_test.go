@@ -46,7 +46,7 @@ func lengthWithoutTrailingZeros(b []byte) int { return len(bytes.TrimRight(b, "\
 func TestDamagedReplicaIsRepaired(t *testing.T) {
 	t.Parallel()
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
@@ -100,7 +100,7 @@ func TestDamagedReplicaIsRepaired(t *testing.T) {
 func TestNodeTakingOverTenantRepairsItsCorruptReplicaFromPeers(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 50 {
 		must(t, o.write(1, 700))
@@ -115,11 +115,11 @@ func TestNodeTakingOverTenantRepairsItsCorruptReplicaFromPeers(t *testing.T) {
 	editFile(t, names[len(names)-1], func(b []byte) { b[segment.SectorSize+30] ^= 1 })
 	n.start()
 	tc.nodes[0].stop()
-	if _, err := tc.startPrimary(1, OwnerConfig{Voters: voters}); !errors.Is(err, ErrDamaged) {
+	if _, err := tc.startOwner(1, OwnerConfig{Voters: voters}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("failover with a damaged replica and one peer: %v", err)
 	}
 	tc.nodes[0].start()
-	o, err = tc.startPrimary(1, OwnerConfig{Voters: voters})
+	o, err = tc.startOwner(1, OwnerConfig{Voters: voters})
 	must(t, err)
 	must(t, o.waitForCatchUp("n0"))
 	tc.requireSameSegments(0, 1)
@@ -128,7 +128,7 @@ func TestNodeTakingOverTenantRepairsItsCorruptReplicaFromPeers(t *testing.T) {
 func TestReplicaStillRejectsOlderEpochsAfterRestart(t *testing.T) {
 	tc := newTestCluster(t, 3)
 	tc.epoch = 6
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(1, 0))
 	o.close()
@@ -162,7 +162,7 @@ func TestWipedDiskRejoinsAsNewVoter(t *testing.T) {
 	tc := newTestCluster(t, 3)
 	updates := make(chan Replicas, 1)
 	asked := make(chan Replicas, 4)
-	o, err := tc.startPrimary(0, OwnerConfig{Updates: updates, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
+	o, err := tc.startOwner(0, OwnerConfig{Updates: updates, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
 		asked <- want
 		if len(asked) == 1 {
 			return Replicas{}, errors.New("outcome unknown")
@@ -204,7 +204,7 @@ func TestWipedDiskRejoinsAsNewVoter(t *testing.T) {
 func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 	t.Parallel() // waits for the quorum timeout
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
@@ -218,7 +218,7 @@ func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 		must(t, o.write(1, 0))
 	}
 	tc.nodes[1].stop()
-	if _, err := tc.startPrimary(0, OwnerConfig{}); !errors.Is(err, ErrNoQuorum) {
+	if _, err := tc.startOwner(0, OwnerConfig{}); !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("failover that needs the poisoned replica for its quorum: %v", err)
 	}
 	if again := n.faults.datasyncCount(); again != syncs {
@@ -226,7 +226,7 @@ func TestFailedSyncDisablesReplicaUntilRestart(t *testing.T) {
 	}
 	n.stop()
 	n.start() // a restart rereads the files from disk
-	o, err = tc.startPrimary(0, OwnerConfig{})
+	o, err = tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n2"))
 	tc.requireSameSegments(0, 2)
@@ -240,7 +240,7 @@ func (d *faultDisk) datasyncCount() int {
 
 func TestReplicaRecoversFromFullDisk(t *testing.T) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n2"))
 	n := tc.nodes[2]
@@ -361,18 +361,18 @@ func TestDirLockIsExclusive(t *testing.T) {
 // is not disabled. It counts toward the quorum again as soon as there is space.
 func TestReplicaRecoversFromFullDiskDuringFailover(t *testing.T) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n1"))
 	must(t, o.waitForCatchUp("n2"))
 	n := tc.nodes[2]
 	n.faults.failMetadataWrites(syscall.ENOSPC)
-	_, err = tc.startPrimary(0, OwnerConfig{})
+	_, err = tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	n.waitForError(ErrLowSpace)
 	n.faults.failMetadataWrites(nil)
 	tc.nodes[1].stop()
-	o, err = tc.startPrimary(0, OwnerConfig{})
+	o, err = tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n2"))
 	tc.requireSameSegments(0, 2)

@@ -20,12 +20,12 @@ func (st *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) er
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 
-	tr.primaryMu.Lock()
+	tr.ownerMu.Lock()
 	tr.failoverCompletedEpoch = 0
-	if tr.primary != nil {
-		tr.primary.stop(fmt.Errorf("%w: the tenant's data is destroyed", ErrFenced))
+	if tr.owner != nil {
+		tr.owner.stop(fmt.Errorf("%w: the tenant's data is destroyed", ErrFenced))
 	}
-	tr.primaryMu.Unlock()
+	tr.ownerMu.Unlock()
 
 	// A replica that a disk error has disabled can be deleted too: the state of its files no longer matters.
 	if err := errors.Join(tr.loadPromiseOnce(), tr.close()); err != nil && tr.fatalDiskErr == nil {

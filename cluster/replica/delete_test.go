@@ -11,7 +11,7 @@ import (
 // failover in the same epoch, or by a restart. A new tenant with the same name continues at a higher epoch.
 func TestDeletedReplicaIsNotRecreated(t *testing.T) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,10 +50,10 @@ func TestDeletedReplicaIsNotRecreated(t *testing.T) {
 		}
 	}
 	tc.epoch-- // reuse the epoch of the deleted tenant
-	if _, err := tc.startPrimary(1, OwnerConfig{}); !errors.Is(err, ErrFenced) || PromisedEpoch(err) != tc.epoch+1 {
+	if _, err := tc.startOwner(1, OwnerConfig{}); !errors.Is(err, ErrFenced) || PromisedEpoch(err) != tc.epoch+1 {
 		t.Fatalf("failover in the deleted epoch: %v", err)
 	}
-	later, err := tc.startPrimary(2, OwnerConfig{})
+	later, err := tc.startOwner(2, OwnerConfig{})
 	if err != nil {
 		t.Fatalf("failover of a new tenant with the same name: %v", err)
 	}

@@ -381,8 +381,8 @@ func (tr *tenantReplica) handOverToWorker(epoch bulkhead.Epoch, best Position) (
 		return Position{}, tr.disableUntilRestart(err)
 	}
 	tr.localWriterEpoch = epoch
-	tr.primaryMu.Lock()
-	defer tr.primaryMu.Unlock()
+	tr.ownerMu.Lock()
+	defer tr.ownerMu.Unlock()
 	tr.failoverCompletedEpoch, tr.failoverPos = epoch, pos
 	return pos, nil
 }

@@ -62,13 +62,13 @@ func (st *Store) Replicate(ctx context.Context, cfg OwnerConfig) error {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	o := &primary{store: st, replica: tr, cfg: cfg, stop: stop, self: command.Replica{Node: st.cfg.Node, DiskID: st.diskID},
+	o := &owner{store: st, replica: tr, cfg: cfg, stop: stop, self: command.Replica{Node: st.cfg.Node, DiskID: st.diskID},
 		replicas: Replicas{cfg.Voters, cfg.Learners}, peers: map[command.Replica]*peer{},
 		changed: make(chan struct{}), wakeAckSender: make(chan struct{}, 1)}
-	if err := tr.registerPrimary(o); err != nil {
+	if err := tr.registerOwner(o); err != nil {
 		return err
 	}
-	defer tr.unregisterPrimary(o)
+	defer tr.unregisterOwner(o)
 	defer context.AfterFunc(ctx, func() { cfg.WorkerConn.Close() })()
 
 	o.reconcilePeers(ctx)
@@ -88,8 +88,8 @@ func (st *Store) Replicate(ctx context.Context, cfg OwnerConfig) error {
 	return nil
 }
 
-// primary is the state of one call of Replicate: the sending side of a journal's replication.
-type primary struct {
+// owner is the state of one call of Replicate: the sending side of a journal's replication.
+type owner struct {
 	store   *Store
 	replica *tenantReplica
 	cfg     OwnerConfig
@@ -115,38 +115,38 @@ type primary struct {
 	wakeAckSender chan struct{} // wakes sendAcks when committedSeq advances
 }
 
-// registerPrimary records o as the sender that replicates the tenant's journal from this node. It fails unless
+// registerOwner records o as the sender that replicates the tenant's journal from this node. It fails unless
 // the failover to o's epoch has completed.
-func (tr *tenantReplica) registerPrimary(o *primary) error {
-	tr.primaryMu.Lock()
-	defer tr.primaryMu.Unlock()
+func (tr *tenantReplica) registerOwner(o *owner) error {
+	tr.ownerMu.Lock()
+	defer tr.ownerMu.Unlock()
 	if tr.failoverCompletedEpoch != o.cfg.Epoch || tr.failoverCompletedEpoch == 0 {
 		return fmt.Errorf("%w: no failover to epoch %d has completed on this node", ErrFenced, o.cfg.Epoch)
 	}
-	if tr.primary != nil {
+	if tr.owner != nil {
 		return fmt.Errorf("%w: epoch %d is already being replicated", ErrBusy, o.cfg.Epoch)
 	}
-	tr.primary, o.head = o, tr.failoverPos.Point
+	tr.owner, o.head = o, tr.failoverPos.Point
 	return nil
 }
 
-func (tr *tenantReplica) unregisterPrimary(o *primary) {
-	tr.primaryMu.Lock()
-	defer tr.primaryMu.Unlock()
-	if tr.primary == o {
-		tr.primary = nil
+func (tr *tenantReplica) unregisterOwner(o *owner) {
+	tr.ownerMu.Lock()
+	defer tr.ownerMu.Unlock()
+	if tr.owner == o {
+		tr.owner = nil
 	}
 }
 
 // notifyLocked wakes every goroutine that waits on o.changed. o.mu must be held.
-func (o *primary) notifyLocked() {
+func (o *owner) notifyLocked() {
 	close(o.changed)
 	o.changed = make(chan struct{})
 }
 
 // readChunks reads the worker's journal writes from the socket until it is closed. The worker is
 // not trusted: data that does not continue its journal is an error, which ends Replicate.
-func (o *primary) readChunks() error {
+func (o *owner) readChunks() error {
 	var h segment.Header
 	var buf []byte
 	for {
@@ -171,7 +171,7 @@ func isConnClosed(err error) bool {
 
 // acceptChunk validates a chunk from the worker, buffers it and wakes the peers. h caches the
 // header of the current segment between calls.
-func (o *primary) acceptChunk(h *segment.Header, p control.JournalChunk) (err error) {
+func (o *owner) acceptChunk(h *segment.Header, p control.JournalChunk) (err error) {
 	groups := p.Data
 	if p.Offset == 0 {
 		if *h, err = segment.ParseHeader(p.Data); err != nil {
@@ -219,7 +219,7 @@ func (o *primary) acceptChunk(h *segment.Header, p control.JournalChunk) (err er
 }
 
 // readLocalHeader reads the header of the local segment that starts with record first.
-func (o *primary) readLocalHeader(first uint64) (segment.Header, error) {
+func (o *owner) readLocalHeader(first uint64) (segment.Header, error) {
 	dir, err := o.openDir()
 	if err != nil {
 		return segment.Header{}, err
@@ -233,7 +233,7 @@ func (o *primary) readLocalHeader(first uint64) (segment.Header, error) {
 	return cur.header, nil
 }
 
-func (o *primary) openDir() (Dir, error) {
+func (o *owner) openDir() (Dir, error) {
 	dir, err := o.store.fs.OpenDir(o.store.cfg.Dir(o.cfg.Tenant), false)
 	if err != nil {
 		return nil, fmt.Errorf("open journal directory: %w", err)
@@ -243,7 +243,7 @@ func (o *primary) openDir() (Dir, error) {
 
 // quorumSeqLocked returns the last record up to which a quorum of the voters holds the
 // journal. o.mu must be held.
-func (o *primary) quorumSeqLocked(voters []command.Replica) uint64 {
+func (o *owner) quorumSeqLocked(voters []command.Replica) uint64 {
 	return quorumSeq(voters, o.self, o.head.Seq, func(r command.Replica) uint64 {
 		if p := o.peers[r]; p != nil && p.countsForQuorum {
 			return p.ackedSeq
@@ -254,7 +254,7 @@ func (o *primary) quorumSeqLocked(voters []command.Replica) uint64 {
 
 // advanceCommitLocked advances o.committedSeq to the last record that is on a quorum of every voter
 // set that may be in effect. o.mu must be held.
-func (o *primary) advanceCommitLocked() {
+func (o *owner) advanceCommitLocked() {
 	o.maybeStepDownLocked()
 	seq := o.quorumSeqLocked(o.replicas.Voters)
 	if o.proposedVoters != nil {
@@ -272,7 +272,7 @@ func (o *primary) advanceCommitLocked() {
 }
 
 // sendAcks sends o.committedSeq to the worker whenever it has grown.
-func (o *primary) sendAcks(ctx context.Context) {
+func (o *owner) sendAcks(ctx context.Context) {
 	for acked := uint64(0); ; {
 		select {
 		case <-o.wakeAckSender:
@@ -296,7 +296,7 @@ func (o *primary) sendAcks(ctx context.Context) {
 }
 
 // watchReplicaSetUpdates applies the changes of voters and learners from OwnerConfig.Updates.
-func (o *primary) watchReplicaSetUpdates(ctx context.Context) {
+func (o *owner) watchReplicaSetUpdates(ctx context.Context) {
 	for {
 		select {
 		case set, ok := <-o.cfg.Updates:
@@ -313,7 +313,7 @@ func (o *primary) watchReplicaSetUpdates(ctx context.Context) {
 
 // setReplicas makes set the current voters and learners. settled means that set is Raft's answer to the
 // pending proposal to promote a learner, so that this proposal is no longer in doubt.
-func (o *primary) setReplicas(ctx context.Context, set Replicas, settled bool) {
+func (o *owner) setReplicas(ctx context.Context, set Replicas, settled bool) {
 	o.mu.Lock()
 	if settled || sameSet(set.Voters, o.proposedVoters) {
 		o.proposedVoters = nil
@@ -326,7 +326,7 @@ func (o *primary) setReplicas(ctx context.Context, set Replicas, settled bool) {
 }
 
 // reconcilePeers starts replicating to new members of the replica set and stops for removed members.
-func (o *primary) reconcilePeers(ctx context.Context) {
+func (o *owner) reconcilePeers(ctx context.Context) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	want := slices.Concat(o.replicas.Voters, o.replicas.Learners, o.proposedVoters)
@@ -335,7 +335,7 @@ func (o *primary) reconcilePeers(ctx context.Context) {
 			continue
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		p := &peer{primary: o, replica: r, cancel: cancel, wake: make(chan struct{}, 1)}
+		p := &peer{owner: o, replica: r, cancel: cancel, wake: make(chan struct{}, 1)}
 		o.peers[r] = p
 		o.tasks.Go(func() { p.run(ctx) })
 	}

@@ -23,7 +23,7 @@ const (
 
 // peer tracks the replication of a journal from this node to one other node.
 type peer struct {
-	primary *primary
+	owner   *owner
 	replica command.Replica
 	cancel  context.CancelFunc
 	wake    chan struct{} // signaled when there is data to send or an acknowledgment has arrived
@@ -59,11 +59,11 @@ func (p *peer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := p.runSession(ctx)
-		p.primary.mu.Lock()
+		p.owner.mu.Lock()
 		p.connected, p.err = false, err
-		p.primary.mu.Unlock()
+		p.owner.mu.Unlock()
 		if errors.Is(err, ErrFenced) && ctx.Err() == nil {
-			p.primary.stop(err)
+			p.owner.stop(err)
 			return
 		}
 		switch {
@@ -81,7 +81,7 @@ func (p *peer) run(ctx context.Context) {
 // runSession keeps the peer's replica up to date over one stream, until the stream breaks or ctx
 // ends.
 func (p *peer) runSession(ctx context.Context) error {
-	o := p.primary
+	o := p.owner
 	conn, pos, err := o.store.dial(ctx, p.replica, o.cfg.Tenant, o.cfg.Epoch)
 	if err != nil {
 		return err
@@ -119,14 +119,14 @@ func (p *peer) runSession(ctx context.Context) error {
 
 // markConnected records that the peer is connected and that its replica matches this journal up to pos.
 func (p *peer) markConnected(pos Position) {
-	p.primary.mu.Lock()
-	defer p.primary.mu.Unlock()
+	p.owner.mu.Lock()
+	defer p.owner.mu.Unlock()
 	p.connected, p.err = true, nil
 	p.countsForQuorum, p.repairConfirmationSent = pos.countsTowardQuorum(), false
 	p.ackedSeq, p.sentSeq = pos.Seq, pos.Seq
 	p.unacked, p.unackedBytes = nil, 0
-	p.primary.advanceCommitLocked()
-	p.primary.notifyLocked()
+	p.owner.advanceCommitLocked()
+	p.owner.notifyLocked()
 }
 
 // truncateDivergence truncates the peer's replica so that it is a prefix of this journal. Before truncating, it
@@ -137,9 +137,9 @@ func (p *peer) truncateDivergence(ctx context.Context, conn *peerConn, pos Posit
 	if err != nil {
 		return pos, p.reportIfLocalReplicaCorrupt(err)
 	}
-	p.primary.mu.Lock()
-	head := p.primary.head
-	p.primary.mu.Unlock()
+	p.owner.mu.Lock()
+	head := p.owner.head
+	p.owner.mu.Unlock()
 	at, found, err := findCommonPoint(cur, extent{base, head}, conn, pos.extent())
 	if err != nil {
 		return pos, err
@@ -174,7 +174,7 @@ func (p *peer) truncateDivergence(ctx context.Context, conn *peerConn, pos Posit
 // ErrDamaged, it first marks that replica as damaged.
 func (p *peer) reportIfLocalReplicaCorrupt(err error) error {
 	if errors.Is(err, ErrDamaged) {
-		p.primary.replica.tryHandleDamage(p.primary, err)
+		p.owner.replica.tryHandleDamage(p.owner, err)
 	}
 	return err
 }
@@ -182,9 +182,9 @@ func (p *peer) reportIfLocalReplicaCorrupt(err error) error {
 // waitForFirstRecord blocks until the worker has written its first record since the failover.
 func (p *peer) waitForFirstRecord(ctx context.Context) error {
 	for {
-		p.primary.mu.Lock()
-		began, changed := p.primary.epochFirstSeq > 0, p.primary.changed
-		p.primary.mu.Unlock()
+		p.owner.mu.Lock()
+		began, changed := p.owner.epochFirstSeq > 0, p.owner.changed
+		p.owner.mu.Unlock()
 		if began {
 			return nil
 		}
@@ -223,7 +223,7 @@ func (p *peer) sendLoop(ctx context.Context, conn *peerConn, cur *cursor, at Poi
 // end after that frame. The frame is nil if there is nothing to send from memory; needFiles is
 // then true if the next records must be read from the files.
 func (p *peer) nextFrameFromMemory(at Point) (f *frame, next Point, needFiles bool) {
-	o := p.primary
+	o := p.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	caughtUp := o.epochFirstSeq > 0 && p.ackedSeq >= max(o.epochFirstSeq, o.committedSeq)
@@ -262,9 +262,9 @@ func (p *peer) recordSentLocked(last uint64, bytes int) {
 // nextFrameFromFiles reads the next frame from this node's own files. The frame is nil if the
 // worker has announced records but not written them to disk yet.
 func (p *peer) nextFrameFromFiles(cur *cursor, at Point) (*frame, Point, error) {
-	p.primary.mu.Lock()
-	limit, newest := p.primary.head.Seq, p.primary.newestSegmentSeq
-	p.primary.mu.Unlock()
+	p.owner.mu.Lock()
+	limit, newest := p.owner.head.Seq, p.owner.newestSegmentSeq
+	p.owner.mu.Unlock()
 	batch, err := cur.readAfter(at, limit)
 	if err == nil && len(batch.data) == 0 && cur.header.First < newest {
 		err = fmt.Errorf("%w: segment of record %d does not reach the next one", ErrDamaged, cur.header.First)
@@ -272,19 +272,19 @@ func (p *peer) nextFrameFromFiles(cur *cursor, at Point) (*frame, Point, error) 
 	if err != nil || len(batch.data) == 0 {
 		return nil, at, err
 	}
-	p.primary.mu.Lock()
-	defer p.primary.mu.Unlock()
+	p.owner.mu.Lock()
+	defer p.owner.mu.Unlock()
 	p.recordSentLocked(cur.position.Seq, len(batch.data))
-	batch.committedSeq = p.primary.committedSeq
+	batch.committedSeq = p.owner.committedSeq
 	return &frame{typ: typeAppend, chunk: batch}, cur.position, nil
 }
 
 // wait blocks until there may be something to send, or at most for workerWritePollInterval if poll is set. It
 // returns an error if the peer has acknowledged nothing for stallTimeout.
 func (p *peer) wait(ctx context.Context, poll bool) error {
-	p.primary.mu.Lock()
+	p.owner.mu.Lock()
 	waiting, lastProgress := p.unackedBytes > 0, p.lastProgress
-	p.primary.mu.Unlock()
+	p.owner.mu.Unlock()
 	var timeout <-chan time.Time
 	if poll || waiting {
 		d := stallTimeout
@@ -323,7 +323,7 @@ func (p *peer) receiveLoop(conn *peerConn) error {
 
 // handleResponse applies a typeAcked frame, or the typePosition frame that confirms typeMarkComplete.
 func (p *peer) handleResponse(f *frame) error {
-	o := p.primary
+	o := p.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch f.typ {

@@ -23,7 +23,7 @@ const maxPromoteLagRecords = 1024
 // on a quorum of both the old and the new voters. The promotion is proposed only when a quorum of
 // the new voters holds every committed record. A later failover therefore finds all committed
 // records, whichever set it contacts.
-func (o *primary) promoteLoop(ctx context.Context) {
+func (o *owner) promoteLoop(ctx context.Context) {
 	if o.cfg.Promote == nil {
 		return
 	}
@@ -60,7 +60,7 @@ func sleep(ctx context.Context, d time.Duration) {
 // nextPromotableLearnerLocked returns a learner that is at most maxPromoteLagRecords records behind, and whether there
 // is a promotion to run. If an earlier promotion's result is unknown, it returns the zero Replica
 // and true, so that this promotion is retried first.
-func (o *primary) nextPromotableLearnerLocked() (command.Replica, bool) {
+func (o *owner) nextPromotableLearnerLocked() (command.Replica, bool) {
 	if o.committedSeq == 0 {
 		return command.Replica{}, false
 	}
@@ -81,7 +81,7 @@ func (o *primary) nextPromotableLearnerLocked() (command.Replica, bool) {
 // votersAfterPromoting returns the voters after the promotion of learner. The learner replaces the previous
 // disk of its node, or else a voter whose node has been removed, if there is one. o.mu must be
 // held.
-func (o *primary) votersAfterPromoting(learner command.Replica) []command.Replica {
+func (o *owner) votersAfterPromoting(learner command.Replica) []command.Replica {
 	voters := o.replicas.Voters
 	sameNode := slices.ContainsFunc(voters, func(v command.Replica) bool { return v.Node == learner.Node })
 	if o.cfg.IsRemoved != nil && !sameNode {
@@ -93,7 +93,7 @@ func (o *primary) votersAfterPromoting(learner command.Replica) []command.Replic
 }
 
 // promoteLearner promotes learner, or retries the pending promotion if there is one.
-func (o *primary) promoteLearner(ctx context.Context, learner command.Replica) error {
+func (o *owner) promoteLearner(ctx context.Context, learner command.Replica) error {
 	if learner == o.self {
 		if err := o.syncLocal(); err != nil {
 			return err
@@ -123,7 +123,7 @@ func (o *primary) promoteLearner(ctx context.Context, learner command.Replica) e
 }
 
 // waitForQuorum waits until a quorum of the voters holds every committed record.
-func (o *primary) waitForQuorum(ctx context.Context, voters []command.Replica) error {
+func (o *owner) waitForQuorum(ctx context.Context, voters []command.Replica) error {
 	for {
 		o.mu.Lock()
 		held, changed := o.quorumSeqLocked(voters) >= o.committedSeq, o.changed
@@ -141,7 +141,7 @@ func (o *primary) waitForQuorum(ctx context.Context, voters []command.Replica) e
 
 // syncLocal syncs the newest segment on this node. The worker syncs it too, but does not
 // report how far.
-func (o *primary) syncLocal() error {
+func (o *owner) syncLocal() error {
 	o.mu.Lock()
 	newest := o.newestSegmentSeq
 	o.mu.Unlock()
@@ -192,9 +192,9 @@ func (st *Store) Status(tenant bulkhead.TenantID) (Status, bool) {
 	if tr == nil {
 		return Status{}, false
 	}
-	tr.primaryMu.Lock()
-	o := tr.primary
-	tr.primaryMu.Unlock()
+	tr.ownerMu.Lock()
+	o := tr.owner
+	tr.ownerMu.Unlock()
 	if o == nil {
 		return Status{}, false
 	}
@@ -219,7 +219,7 @@ func (st *Store) Statuses() []Status {
 	return all
 }
 
-func (o *primary) status() Status {
+func (o *owner) status() Status {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := Status{

@@ -16,7 +16,7 @@ func TestPeersEnforceReplicaSizeLimit(t *testing.T) {
 		n.maxBytes = maxBytes
 		n.start()
 	}
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 30 {
 		p := o.writer

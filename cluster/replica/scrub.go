@@ -91,9 +91,9 @@ func scrubDir(ctx context.Context, fsys FS, path string, limit RateLimit) error 
 func (tr *tenantReplica) handleDamage(damage error) error {
 	err := tr.markIncomplete(damage)
 	tr.corruptionsFound++
-	tr.primaryMu.Lock()
-	o := tr.primary
-	tr.primaryMu.Unlock()
+	tr.ownerMu.Lock()
+	o := tr.owner
+	tr.ownerMu.Unlock()
 	if o != nil {
 		o.stepDown(damage)
 		return err
@@ -111,7 +111,7 @@ func (tr *tenantReplica) handleDamage(damage error) error {
 // tryHandleDamage calls handleDamage when o, the sender of the journal, has found damage in its local files.
 // It does nothing if tr.mu is locked, because the goroutine that holds it may be waiting for o to
 // stop.
-func (tr *tenantReplica) tryHandleDamage(o *primary, damage error) {
+func (tr *tenantReplica) tryHandleDamage(o *owner, damage error) {
 	o.mu.Lock()
 	known := o.damageErr != nil
 	o.mu.Unlock()
@@ -124,7 +124,7 @@ func (tr *tenantReplica) tryHandleDamage(o *primary, damage error) {
 
 // stepDown records damage in the replica of this node, which runs the tenant. Replicate then returns as soon
 // as a quorum of the other voters is up to date, because the next failover needs them to repair this replica.
-func (o *primary) stepDown(damage error) {
+func (o *owner) stepDown(damage error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.damageErr == nil {
@@ -136,7 +136,7 @@ func (o *primary) stepDown(damage error) {
 
 // maybeStepDownLocked stops replicating from this node if its own replica is damaged and a quorum of the other
 // voters holds every committed record. o.mu must be held.
-func (o *primary) maybeStepDownLocked() {
+func (o *owner) maybeStepDownLocked() {
 	if o.damageErr == nil || o.epochFirstSeq == 0 {
 		return
 	}

@@ -22,9 +22,9 @@ func (tc *testCluster) corruptOldestSegment(node int) {
 }
 
 // newReplicatedJournal returns three nodes that all store the same journal of several segments.
-func newReplicatedJournal(t *testing.T) (*testCluster, *testPrimary) {
+func newReplicatedJournal(t *testing.T) (*testCluster, *testOwner) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))
@@ -50,7 +50,7 @@ func TestDamageFoundByScrubIsRepairedWithoutRestart(t *testing.T) {
 // If the node that runs the tenant has a damaged replica, it stops replicating, so that the next failover
 // repairs the replica from the peers. It keeps running while too few peers are healthy, because that failover
 // could not succeed.
-func TestPrimaryWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
+func TestOwnerWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
 	tc, o := newReplicatedJournal(t)
 	tc.nodes[2].stop()
 	must(t, o.waitForDisconnect("n2"))
@@ -70,7 +70,7 @@ func TestPrimaryWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
 	if !errors.Is(o.err, ErrDamaged) {
 		t.Errorf("Replicate returned %v", o.err)
 	}
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.waitForCatchUp("n1"))
 	tc.requireSameSegments(0, 1)
@@ -80,11 +80,11 @@ func TestPrimaryWithDamagedReplicaStepsDownOncePeersAreHealthy(t *testing.T) {
 }
 
 // The node that runs the tenant finds the damage when it reads the old segment to send it to a learner.
-func TestPrimaryStepsDownWhenItReadsDamagedSegmentForLaggingPeer(t *testing.T) {
+func TestOwnerStepsDownWhenItReadsDamagedSegmentForLaggingPeer(t *testing.T) {
 	tc := newTestCluster(t, 4)
 	voters := tc.voters()[:3]
 	updates := make(chan Replicas, 1)
-	o, err := tc.startPrimary(0, OwnerConfig{Voters: voters, Updates: updates})
+	o, err := tc.startOwner(0, OwnerConfig{Voters: voters, Updates: updates})
 	must(t, err)
 	o.writeSeveralSegments(t)
 	must(t, o.waitForCatchUp("n1"))

@@ -193,9 +193,9 @@ func (tr *tenantReplica) localStatus() LocalStatus {
 		Incomplete: tr.promise.missingRecords,
 		Err:        tr.lastErr,
 	}
-	tr.primaryMu.Lock()
-	o := tr.primary
-	tr.primaryMu.Unlock()
+	tr.ownerMu.Lock()
+	o := tr.owner
+	tr.ownerMu.Unlock()
 	switch {
 	case o != nil:
 		o.mu.Lock()

@@ -9,9 +9,9 @@ import (
 // The node that runs the tenant is partitioned and keeps writing while another node takes over. When the old
 // node returns, its unreplicated records are saved to a file in the new node's journal directory and then cut
 // from its replica.
-func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *testing.T) {
+func TestUnreplicatedRecordsOfOldOwnerAreSavedOnNewOwnerBeforeTruncation(t *testing.T) {
 	r := newTestCluster(t, 3)
-	o, err := r.startPrimary(0, OwnerConfig{})
+	o, err := r.startOwner(0, OwnerConfig{})
 	must(t, err)
 	must(t, o.write(2, 100))
 	must(t, o.waitForCatchUp("n1"))
@@ -30,7 +30,7 @@ func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *
 	r.nodes[0].stop()
 	r.nodes[1].start()
 	r.nodes[2].start()
-	next, err := r.startPrimary(1, OwnerConfig{Voters: voters})
+	next, err := r.startOwner(1, OwnerConfig{Voters: voters})
 	must(t, err)
 	r.nodes[0].start()
 
@@ -61,7 +61,7 @@ func TestUnreplicatedRecordsOfOldPrimaryAreSavedOnNewPrimaryBeforeTruncation(t *
 // A replica whose first segment header is unreadable is replaced entirely.
 func TestFailoverReplacesReplicaWithDamagedHeader(t *testing.T) {
 	tc := newTestCluster(t, 3)
-	o, err := tc.startPrimary(0, OwnerConfig{})
+	o, err := tc.startOwner(0, OwnerConfig{})
 	must(t, err)
 	for range 5 {
 		must(t, o.write(1, 700))
@@ -74,7 +74,7 @@ func TestFailoverReplacesReplicaWithDamagedHeader(t *testing.T) {
 	n.stop()
 	editFile(t, n.segments(t)[0], func(b []byte) { b[30] ^= 4 })
 	n.start()
-	o, err = tc.startPrimary(1, OwnerConfig{Voters: voters})
+	o, err = tc.startOwner(1, OwnerConfig{Voters: voters})
 	must(t, err)
 	o.close()
 }

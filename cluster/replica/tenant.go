@@ -32,11 +32,11 @@ type tenantReplica struct {
 
 	corruptionsFound int // number of times damage was found while the replica was in use
 
-	// primaryMu may be locked while mu is held, never the reverse. Replicate locks only primaryMu, so
+	// ownerMu may be locked while mu is held, never the reverse. Replicate locks only ownerMu, so
 	// it can return while another goroutine holds mu and waits for StoreConfig.Fence.
-	primaryMu sync.Mutex
+	ownerMu sync.Mutex
 	// sender that replicates the journal from this node; nil if the tenant runs elsewhere
-	primary *primary
+	owner *owner
 	// epoch whose failover has completed and for which Replicate may start; 0 once a newer epoch has begun
 	failoverCompletedEpoch bulkhead.Epoch
 	failoverPos            Position // end of the journal when that failover completed
@@ -136,12 +136,12 @@ func (tr *tenantReplica) rejectEpochsBefore(ctx context.Context, epoch bulkhead.
 		return nil
 	}
 
-	tr.primaryMu.Lock()
+	tr.ownerMu.Lock()
 	tr.failoverCompletedEpoch = 0
-	if tr.primary != nil {
-		tr.primary.stop(fmt.Errorf("%w: %d", ErrFenced, epoch))
+	if tr.owner != nil {
+		tr.owner.stop(fmt.Errorf("%w: %d", ErrFenced, epoch))
 	}
-	tr.primaryMu.Unlock()
+	tr.ownerMu.Unlock()
 
 	if tr.store.cfg.Fence != nil {
 		deleted, err := tr.store.cfg.Fence(ctx, tr.tenant, epoch)
