@@ -101,7 +101,7 @@ func BenchmarkLedger(b *testing.B) {
 				}
 				wg.Wait()
 				served := cpuTime(b)
-				for raw, err := f.accountant.NextBatch(f.key, false); raw != nil || err != nil; raw, err = f.accountant.NextBatch(f.key, false) {
+				for raw, err := f.accountant.NextBatch(f.receiptSigningKey, false); raw != nil || err != nil; raw, err = f.accountant.NextBatch(f.receiptSigningKey, false) {
 					if err == nil {
 						err = f.accountant.Ack(f.ledger.Commit(raw))
 					}

@@ -24,7 +24,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-var billingRequests = flag.Int("billing.requests", 3000, "number of requests in TestLedgerMatchesProviderInvoices without -short")
+var billingRequestCountFlag = flag.Int("billing.requests", 3000, "number of requests in TestLedgerMatchesProviderInvoices without -short")
 
 // usageClassByProviderMeter maps each kind of token that the fake provider bills to the class under which the usage
 // ledger records it.
@@ -47,10 +47,10 @@ func usageClassOf(name string) bulkhead.Class {
 // charges. The ledger must match those charges exactly by provider, model, day and usage class. If a
 // provider reported no usage, the receipt must be marked as estimated or unknown, and an unknown
 // charge must be within the receipt's upper bound.
-func TestLedgerMatchesProviderInvoices(t *testing.T) {
+func TestRecordedUsageAndCostMatchWhatProvidersCharged(t *testing.T) {
 	t.Parallel()
 	b := newBillingFixture(t)
-	requests := shortOrFull(300, *billingRequests)
+	requests := countForTestMode(300, *billingRequestCountFlag)
 	var wg sync.WaitGroup
 	var next atomic.Int64
 	for range 24 {
@@ -77,8 +77,8 @@ func TestLedgerMatchesProviderInvoices(t *testing.T) {
 // those charges with the worker's usage records.
 type billingFixture struct {
 	*fixture
-	providers        map[string]*fakeprovider.Provider
-	disconnectingIDs sync.Map // IDs of the requests whose client disconnects
+	providers               map[string]*fakeprovider.Provider
+	disconnectingRequestIDs sync.Map // IDs of the requests whose client disconnects
 }
 
 func newBillingFixture(t *testing.T) *billingFixture {
@@ -93,7 +93,7 @@ func newBillingFixture(t *testing.T) *billingFixture {
 			for i, models := range [][]string{gpt, claude} {
 				cfg.Providers[i].Timeout = 2 * time.Second
 				for _, m := range models {
-					cfg.Prices.Entries = append(cfg.Prices.Entries, control.Price{Provider: cfg.Providers[i].Name, Model: m, Rates: ratesOf(t, m)})
+					cfg.Prices.Entries = append(cfg.Prices.Entries, control.Price{Provider: cfg.Providers[i].Name, Model: m, Rates: tokenPricesOfModel(t, m)})
 				}
 			}
 			cfg.Routes = map[string]manifest.Route{}
@@ -109,8 +109,8 @@ func newBillingFixture(t *testing.T) *billingFixture {
 	return b
 }
 
-// ratesOf converts the fake provider's prices for a model to pico-dollars per token.
-func ratesOf(t *testing.T, model string) (r bulkhead.Rates) {
+// tokenPricesOfModel converts the fake provider's prices for a model to pico-dollars per token.
+func tokenPricesOfModel(t *testing.T, model string) (r bulkhead.Rates) {
 	t.Helper()
 	for m, class := range usageClassByProviderMeter {
 		pico := new(big.Rat).Mul(fakeprovider.Price(model, fakeprovider.Meter(m), 1), big.NewRat(1e12, 1))
@@ -165,7 +165,7 @@ func (b *billingFixture) sendRandomRequest() {
 		if err != nil {
 			b.t.Error(err)
 		}
-		b.disconnectingIDs.Store(meta.Request, true)
+		b.disconnectingRequestIDs.Store(meta.Request, true)
 	}
 	serveUntilAborted(b.handler, w, request)
 }
@@ -174,8 +174,8 @@ func (b *billingFixture) sendRandomRequest() {
 type dailyTotal struct {
 	tokens bulkhead.Usage
 	cost   big.Rat
-	// upperBound is the most that the attempts with an unknown charge can have cost in total.
-	upperBound big.Rat
+	// unknownChargeUpperBound is the most that the attempts with an unknown charge can have cost in total.
+	unknownChargeUpperBound big.Rat
 }
 
 // checkReceipts checks the receipts and the ledger against the providers' charges.
@@ -199,7 +199,7 @@ func (b *billingFixture) checkReceipts(receipts []receipt.Receipt) {
 		switch {
 		case r.Unknown:
 			attempts["unknown"]++
-			s.upperBound.Add(&s.upperBound, toPicoDollars(r.UpperBound))
+			s.unknownChargeUpperBound.Add(&s.unknownChargeUpperBound, toPicoDollars(r.UpperBound))
 		case r.Estimated:
 			attempts["estimated"]++
 			estimated.Add(&estimated, toPicoDollars(r.Cost))
@@ -233,7 +233,7 @@ func (b *billingFixture) checkReceipts(receipts []receipt.Receipt) {
 	b.t.Logf("%d receipts in %d sums; %v; charged %s pico-dollars, of which %s were estimated as %s",
 		len(receipts), len(want), attempts, charged.FloatString(0), actualOfEstimated.FloatString(0), estimated.FloatString(0))
 	if !testing.Short() { // a short run has too few requests to encounter every fault
-		b.requireEveryFault(attempts)
+		b.requireEveryFaultOccurred(attempts)
 	}
 }
 
@@ -248,11 +248,11 @@ func (b *billingFixture) checkLedger(want map[string]*dailyTotal) {
 		}
 		got[key].tokens.Add(row.Usage)
 		got[key].cost.Add(&got[key].cost, picoDollarTotal(b.t, row.Cost))
-		got[key].upperBound.Add(&got[key].upperBound, picoDollarTotal(b.t, row.UnknownCost))
+		got[key].unknownChargeUpperBound.Add(&got[key].unknownChargeUpperBound, picoDollarTotal(b.t, row.UnknownCost))
 	}
 	for _, key := range slices.Sorted(maps.Keys(got)) {
 		w := want[key]
-		if w == nil || got[key].tokens != w.tokens || got[key].cost.Cmp(&w.cost) != 0 || got[key].upperBound.Cmp(&w.upperBound) != 0 {
+		if w == nil || got[key].tokens != w.tokens || got[key].cost.Cmp(&w.cost) != 0 || got[key].unknownChargeUpperBound.Cmp(&w.unknownChargeUpperBound) != 0 {
 			b.t.Errorf("%s: the ledger has %+v for %s, the provider %+v", key, got[key].tokens, got[key].cost.FloatString(0), w)
 		}
 	}
@@ -261,8 +261,8 @@ func (b *billingFixture) checkLedger(want map[string]*dailyTotal) {
 	}
 }
 
-// requireEveryFault fails the test unless every kind of fault has a positive count in attempts.
-func (b *billingFixture) requireEveryFault(attempts map[string]int) {
+// requireEveryFaultOccurred fails the test unless every kind of fault has a positive count in attempts.
+func (b *billingFixture) requireEveryFaultOccurred(attempts map[string]int) {
 	b.t.Helper()
 	if attempts[string(bulkhead.Canceled)] == 0 || attempts["searches"] == 0 {
 		b.t.Error("no client disconnected during a response, or no request used web search")
@@ -297,7 +297,7 @@ func (b *billingFixture) checkCharge(c *fakeprovider.Charge, r *receipt.Receipt)
 	if chargedAt < r.StartedAt || (r.Outcome == bulkhead.Served && chargedAt > r.SettledAt) {
 		problem = "charged outside the time of the attempt"
 	}
-	if _, left := b.disconnectingIDs.Load(r.Request); reported && !left && (r.Unknown || r.Estimated) && r.Outcome == bulkhead.Served {
+	if _, left := b.disconnectingRequestIDs.Load(r.Request); reported && !left && (r.Unknown || r.Estimated) && r.Outcome == bulkhead.Served {
 		problem = "not exact although it was served with usage"
 	}
 	if problem != "" {

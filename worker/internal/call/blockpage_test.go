@@ -22,7 +22,7 @@ func TestWebFilterPageCountsAsUnreachableProvider(t *testing.T) {
 		{502, "text/html", false},
 		{200, "text/html", false},
 	} {
-		f := blockPageFailure(tc.status, http.Header{"Content-Type": {tc.contentType}})
+		f := failureIfWebFilterPage(tc.status, http.Header{"Content-Type": {tc.contentType}})
 		if (f != nil) != tc.blocked {
 			t.Errorf("%d %s: failure %+v, want blocked = %v", tc.status, tc.contentType, f, tc.blocked)
 		}

@@ -27,12 +27,12 @@ func withSmallMemoryLimit(c *call.Config) {
 	c.QueueTimeout = 20 * time.Second
 }
 
-func TestLargeBodyIsReleasedWhileItsResponseStreams(t *testing.T) {
+func TestMemoryOfLargeRequestBodyIsFreedWhileResponseStreams(t *testing.T) {
 	t.Parallel()
 	endless := func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if !strings.Contains(string(body), `"stream":true`) {
-			io.WriteString(w, completion(goodUsage))
+			io.WriteString(w, chatCompletionJSON(validUsageJSON))
 			return
 		}
 		streamEvents(textEvent("a"))(w, r)
@@ -63,8 +63,8 @@ func TestLargeBodyIsReleasedWhileItsResponseStreams(t *testing.T) {
 
 func TestResponsesThatTogetherExceedTheMemoryLimitAllArrive(t *testing.T) {
 	t.Parallel()
-	want := strings.Replace(completion(goodUsage), "hello", strings.Repeat("word ", 1<<18), 1)
-	f := newFixture(t, fixtureOptions{main: reply(200, want), editConfig: withSmallMemoryLimit})
+	want := strings.Replace(chatCompletionJSON(validUsageJSON), "hello", strings.Repeat("word ", 1<<18), 1)
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, want), editConfig: withSmallMemoryLimit})
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
@@ -79,7 +79,7 @@ func TestResponsesThatTogetherExceedTheMemoryLimitAllArrive(t *testing.T) {
 func TestBodyOneByteOverTheMaximumIsRejected(t *testing.T) {
 	t.Parallel()
 	asked := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editConfig: withSmallMemoryLimit})
+	f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editConfig: withSmallMemoryLimit})
 	most := chatBody + strings.Repeat(" ", 2<<20-len(chatBody))
 	for _, length := range []int64{0, -1} { // with and without Content-Length
 		for body, want := range map[string]int{most: 200, most + " ": 413} {
@@ -105,7 +105,7 @@ func TestBodyOneByteOverTheMaximumIsRejected(t *testing.T) {
 
 func TestOnlyLargeBodiesAreRefusedWhenMemoryIsExhausted(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editConfig: withSmallMemoryLimit})
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editConfig: withSmallMemoryLimit})
 	impatient := newFixture(t, fixtureOptions{editConfig: func(c *call.Config) { withSmallMemoryLimit(c); c.QueueTimeout = 20 * time.Millisecond }})
 	f.caller.TakeMemoryExemption()
 	impatient.caller.TakeMemoryExemption()
@@ -123,7 +123,7 @@ func TestOnlyLargeBodiesAreRefusedWhenMemoryIsExhausted(t *testing.T) {
 func TestGzipBodyIsDecompressedAndLimitedByItsPlainSize(t *testing.T) {
 	t.Parallel()
 	asked := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editConfig: withSmallMemoryLimit})
+	f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editConfig: withSmallMemoryLimit})
 	pack := func(body string) string {
 		var b strings.Builder
 		z := gzip.NewWriter(&b)

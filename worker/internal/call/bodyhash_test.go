@@ -10,21 +10,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-func TestEveryReceiptHashesExactRequestAndResponseBodies(t *testing.T) {
+func TestEveryUsageRecordHoldsHashesOfExactRequestAndResponseBodies(t *testing.T) {
 	slow := streamEvents(textEvent("hel"), textEvent("lo"), finishEvent, usageEvent, doneEvent)
 	late := func(w http.ResponseWriter, r *http.Request) { time.Sleep(20 * time.Millisecond); slow(w, r) }
 	for name, c := range map[string]struct {
 		main fixtureOptions
 		ask  testRequest
 	}{
-		"plain":                     {fixtureOptions{main: reply(200, completion(goodUsage))}, testRequest{body: chatBody}},
+		"plain":                     {fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))}, testRequest{body: chatBody}},
 		"stream":                    {fixtureOptions{main: slow}, testRequest{body: streamBody}},
-		"stream of a JSON response": {fixtureOptions{main: reply(200, completion(goodUsage))}, testRequest{body: streamBody}},
+		"stream of a JSON response": {fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))}, testRequest{body: streamBody}},
 		"plain of a stream":         {fixtureOptions{main: slow}, testRequest{body: chatBody}},
 		"messages":                  {fixtureOptions{main: slow}, testRequest{endpoint: "messages", body: streamBody}},
-		"responses":                 {fixtureOptions{main: reply(200, completion(goodUsage))}, testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi"}`}},
+		"responses":                 {fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))}, testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi"}`}},
 		"stored for replay":         {fixtureOptions{main: slow}, testRequest{body: streamBody, header: map[string]string{"Idempotency-Key": "k1"}}},
-		"provider's error":          {fixtureOptions{main: reply(400, `{"error":{"message":"no"}}`)}, testRequest{body: chatBody}},
+		"provider's error":          {fixtureOptions{main: providerReplying(400, `{"error":{"message":"no"}}`)}, testRequest{body: chatBody}},
 		"stream cut off":            {fixtureOptions{main: streamEvents(textEvent("hel"))}, testRequest{body: streamBody}},
 		"no JSON":                   {fixtureOptions{}, testRequest{body: `{"model":`}},
 		"model not allowed":         {fixtureOptions{}, testRequest{body: `{"model":"none"}`}},

@@ -91,14 +91,14 @@ type Caller struct {
 	cfg      Config
 	pipeline []stage
 
-	policies       *policy.Store
-	router         *routing.Router
-	estimator      *tokens.Estimator
-	inflight       inflightRequests
-	memory         memoryPool
-	recorderBudget recorderMemoryBudget
-	gpuUsage       gpuUsage
-	reporter       reporter
+	policies               *policy.Store
+	router                 *routing.Router
+	tokenEstimator         *tokens.Estimator
+	inflight               inflightRequests
+	memory                 memoryPool
+	responseRecorderBudget recorderMemoryBudget
+	gpuUsage               gpuUsage
+	reporter               telemetryReporter
 
 	statusChanged chan struct{}
 	// limitUtilizationPercent is the highest utilization, in percent, among the rate limits and budgets that
@@ -110,12 +110,12 @@ type Caller struct {
 // New returns a Caller that is ready for requests.
 func New(cfg Config) *Caller {
 	c := &Caller{
-		cfg:            cfg,
-		policies:       policy.NewStore(cfg.TenantConfig),
-		estimator:      tokens.NewEstimator(),
-		memory:         memoryPool{limitBytes: cfg.MaxMemoryBytes},
-		recorderBudget: recorderMemoryBudget{limitBytes: cfg.MaxMemoryBytes},
-		statusChanged:  make(chan struct{}, 1),
+		cfg:                    cfg,
+		policies:               policy.NewStore(cfg.TenantConfig),
+		tokenEstimator:         tokens.NewEstimator(),
+		memory:                 memoryPool{limitBytes: cfg.MaxMemoryBytes},
+		responseRecorderBudget: recorderMemoryBudget{limitBytes: cfg.MaxMemoryBytes},
+		statusChanged:          make(chan struct{}, 1),
 	}
 	c.router = routing.NewRouter(c.notifyStatusChanged)
 	c.pipeline = newPipeline()
@@ -135,7 +135,7 @@ func (c *Caller) Do(ctx context.Context, in Request, w ResponseWriter) (complete
 		req.refuse(err)
 	}
 	if req.key != nil {
-		c.updateLimitUtilization(req.scope())
+		c.updateLimitUtilization(req.limitScope())
 	}
 	return !req.out.truncated
 }

@@ -56,10 +56,10 @@ func TestChargeOfFailedRequestIsZeroEstimatedOrUnknownDependingOnProgress(t *tes
 	}{
 		{"unreachable", nil, nothing, nothing},
 		{"a part of the request was read", closeDuringRequest, nothing, nothing},
-		{"rate limited", reply(429, `{}`), nothing, nothing},
-		{"overloaded", reply(503, `{}`), nothing, nothing},
-		{"failed", reply(500, `{}`), nothing, nothing},
-		{"rejected", reply(400, `{}`), nothing, nothing},
+		{"rate limited", providerReplying(429, `{}`), nothing, nothing},
+		{"overloaded", providerReplying(503, `{}`), nothing, nothing},
+		{"failed", providerReplying(500, `{}`), nothing, nothing},
+		{"rejected", providerReplying(400, `{}`), nothing, nothing},
 		{"silent", neverRespond, unknown, unknown},
 		{"closed without a response", closeWithoutResponse, unknown, unknown},
 		{"interrupted in the first bytes", truncatedResponse, unknown, unknown},
@@ -171,7 +171,7 @@ func TestUsageReportOfIncompleteStreamIsAnEstimate(t *testing.T) {
 
 func TestResponseThatCannotBeConvertedForClientIsStillCharged(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, fixtureOptions{main: reply(200, strings.Replace(completion(goodUsage), `"content":"hello"`, `"tool_calls":[1]`, 1))})
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, strings.Replace(chatCompletionJSON(validUsageJSON), `"content":"hello"`, `"tool_calls":[1]`, 1))})
 	resp := f.do(testRequest{body: streamBody})
 	if r := f.lastReceipt(1); resp.errorCode() != "upstream_invalid_response" || r.Outcome != bulkhead.Failed || r.Unknown || r.Usage.Total() != 12 {
 		t.Errorf("%d %s, receipt %s", resp.status, resp.body, describeReceipt(r))

@@ -31,7 +31,7 @@ func (req *request) sendModerationCheck(p *control.Policy, checker *control.Prov
 	defer check.runCleanups()
 
 	err := check.callModerationProvider(p.Spec.Check, checker, body)
-	req.checkDuration += time.Since(check.arrival)
+	req.moderationDuration += time.Since(check.arrival)
 	switch {
 	case err == nil:
 		return verdict.body, nil
@@ -67,7 +67,7 @@ func (req *request) newModerationRequest(w ResponseWriter) *request {
 	check.setReceiptSender(req.configView)
 	check.logDetails.CheckOf = req.in.Meta.Request
 	// The check gets a memory pool of its own, so that it cannot deadlock by waiting for memory that req holds.
-	check.memory = memoryShare{pool: &memoryPool{}}
+	check.memory = requestMemory{pool: &memoryPool{}}
 	return check
 }
 
@@ -81,7 +81,7 @@ func (req *request) callModerationProvider(spec *manifest.ExternalCheck, checker
 	req.receipt.Model = spec.ModelName()
 	req.targets = []*target{req.newTarget(manifest.Target{Provider: spec.Provider, Model: spec.ModelName()}, checker, 0)}
 	if err := orderTargets(req); err != nil {
-		return blameModerationProvider(bulkhead.AsError(err))
+		return markAsModerationProviderFailure(bulkhead.AsError(err))
 	}
 
 	d, err := req.admit()
@@ -97,15 +97,15 @@ func (req *request) callModerationProvider(spec *manifest.ExternalCheck, checker
 	case f == nil:
 		return nil
 	case f.isProviderFault():
-		return blameModerationProvider(f.err)
+		return markAsModerationProviderFailure(f.err)
 	}
 	return f.err
 }
 
-// blameModerationProvider marks err as a failure of the moderation provider, unless the cause is that the tenant
+// markAsModerationProviderFailure marks err as a failure of the moderation provider, unless the cause is that the tenant
 // has reached its limit of outbound connections.
-func blameModerationProvider(err *bulkhead.Error) error {
-	if isBrokerBusy(err) {
+func markAsModerationProviderFailure(err *bulkhead.Error) error {
+	if isConnectionLimitError(err) {
 		return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The tenant has too many upstream connections. Try again.").WithCause(err)
 	}
 	return fmt.Errorf("%w: %w", guardrail.ErrCheckFailed, err)

@@ -52,7 +52,7 @@ func (s *clientStream) sendKeepAlive() {
 		return
 	}
 	s.sendHeaderLocked()
-	_, _ = s.req.out.writeUnrecorded(keepAliveComment)
+	_, _ = s.req.out.writeWithoutRecording(keepAliveComment)
 	s.keepAliveTimer.Reset(s.req.caller.cfg.KeepAlive)
 }
 
@@ -81,9 +81,9 @@ func (s *clientStream) setRouteHeaders(t *target, attempts int) {
 	}
 }
 
-// hold buffers complete stream events instead of sending them to the client; the next send or keep-alive delivers
+// bufferEvents buffers complete stream events instead of sending them to the client; the next send or keep-alive delivers
 // them. It returns false, and buffers nothing, if the buffer would exceed maxWithheldEventBytes.
-func (s *clientStream) hold(events []byte) bool {
+func (s *clientStream) bufferEvents(events []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.heldEvents)+len(events) > maxWithheldEventBytes {

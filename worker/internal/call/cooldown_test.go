@@ -14,9 +14,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-func TestFailingTargetIsSkippedAfterFirstFailure(t *testing.T) {
+func TestLaterRequestsSkipProviderAfterItsFirstFailure(t *testing.T) {
 	const requests = 6
-	good := reply(200, completion(goodUsage))
+	good := providerReplying(200, chatCompletionJSON(validUsageJSON))
 	for _, tc := range []struct {
 		name  string
 		main  http.HandlerFunc
@@ -26,12 +26,12 @@ func TestFailingTargetIsSkippedAfterFirstFailure(t *testing.T) {
 	}{
 		{"dead", nil, 200, -1, control.TargetCooldown},
 		{"silent", neverRespond, 200, 1, control.TargetCooldown},
-		{"failing", reply(500, `{}`), 200, 1, control.TargetCooldown},
-		{"invalid response", reply(200, `<html>`), 502, 1, control.TargetCooldown},
+		{"failing", providerReplying(500, `{}`), 200, 1, control.TargetCooldown},
+		{"invalid response", providerReplying(200, `<html>`), 502, 1, control.TargetCooldown},
 		{"cut", truncatedResponse, 200, 1, control.TargetCooldown},
-		{"limited", withHeader("Retry-After", "7", reply(429, `{}`)), 200, 1, control.TargetCooldown},
-		{"limited, without a hint", reply(429, `{}`), 200, requests, control.TargetServing},
-		{"misconfigured", reply(401, `{}`), 200, requests, control.TargetServing},
+		{"limited", withHeader("Retry-After", "7", providerReplying(429, `{}`)), 200, 1, control.TargetCooldown},
+		{"limited, without a hint", providerReplying(429, `{}`), 200, requests, control.TargetServing},
+		{"misconfigured", providerReplying(401, `{}`), 200, requests, control.TargetServing},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -50,7 +50,7 @@ func TestFailingTargetIsSkippedAfterFirstFailure(t *testing.T) {
 				if i == 0 {
 					want = tc.first
 				}
-				if resp := f.do(testRequest{body: fallbackBody}); resp.status != want {
+				if resp := f.do(testRequest{body: chatBodyWithFallback}); resp.status != want {
 					t.Errorf("request %d: status %d, want %d", i+1, resp.status, want)
 				}
 			}
@@ -95,17 +95,17 @@ func TestFailingTargetIsSkippedAfterFirstFailure(t *testing.T) {
 	}
 }
 
-func TestQueuedRequestsSkipTargetThatFailedMeanwhile(t *testing.T) {
+func TestQueuedRequestsSkipProviderThatFailedWhileTheyWaited(t *testing.T) {
 	t.Parallel()
 	var calls requestRecorder
 	const requests = 5
 	one := int64(1)
-	f := newFixture(t, fixtureOptions{main: calls.wrap(neverRespond), spare: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: calls.wrap(neverRespond), spare: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Providers[0].Timeout = 300 * time.Millisecond // long enough for all other requests to be queued
 	}, limits: &manifest.Limits{Concurrency: &one}})
 	var wg sync.WaitGroup
 	for range requests {
-		wg.Go(func() { f.do(testRequest{body: fallbackBody}) })
+		wg.Go(func() { f.do(testRequest{body: chatBodyWithFallback}) })
 	}
 	wg.Wait()
 	if n := calls.count(); n != 1 {
@@ -115,14 +115,14 @@ func TestQueuedRequestsSkipTargetThatFailedMeanwhile(t *testing.T) {
 
 func TestRequestReferringToProviderStoredContentGoesToThatProviderDespiteCooldown(t *testing.T) {
 	var main, spare requestRecorder
-	f := newFixture(t, fixtureOptions{main: main.wrap(reply(500, `{}`)), spare: spare.wrap(reply(200, `{}`)), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: main.wrap(providerReplying(500, `{}`)), spare: spare.wrap(providerReplying(200, `{}`)), editTenant: func(cfg *control.TenantConfig) {
 		for i := range cfg.Providers {
 			cfg.Providers[i].Tenant = accountingtest.Tenant
 		}
 		delete(cfg.Routes, "solo") // other environments could reach the provider through this route
 		delete(cfg.Routes, "unpriced")
 	}})
-	f.do(testRequest{body: fallbackBody})
+	f.do(testRequest{body: chatBodyWithFallback})
 	before := main.count()
 	f.do(testRequest{endpoint: "responses", body: `{"model":"fast","input":"hi","conversation":"conv_1"}`})
 	if main.count() != before+1 {
@@ -130,11 +130,11 @@ func TestRequestReferringToProviderStoredContentGoesToThatProviderDespiteCooldow
 	}
 }
 
-func TestRequestIsStillSentWhenAllTargetsAreInCooldown(t *testing.T) {
+func TestRequestIsStillSentWhenCircuitBreakersOfAllProvidersAreOpen(t *testing.T) {
 	var first, second requestRecorder
-	f := newFixture(t, fixtureOptions{main: first.wrap(reply(500, `{}`)), spare: second.wrap(reply(500, `{}`))})
+	f := newFixture(t, fixtureOptions{main: first.wrap(providerReplying(500, `{}`)), spare: second.wrap(providerReplying(500, `{}`))})
 	for range 3 {
-		if resp := f.do(testRequest{body: fallbackBody}); resp.errorCode() != "upstream_error" {
+		if resp := f.do(testRequest{body: chatBodyWithFallback}); resp.errorCode() != "upstream_error" {
 			t.Errorf("client got %s", resp.body)
 		}
 	}
@@ -143,17 +143,17 @@ func TestRequestIsStillSentWhenAllTargetsAreInCooldown(t *testing.T) {
 	}
 }
 
-func TestChangingProviderURLEndsCooldown(t *testing.T) {
+func TestChangingProviderURLResetsItsCircuitBreaker(t *testing.T) {
 	var calls requestRecorder
-	f := newFixture(t, fixtureOptions{main: calls.wrap(reply(500, `{}`)), spare: reply(200, completion(goodUsage))})
-	f.do(testRequest{body: fallbackBody})
+	f := newFixture(t, fixtureOptions{main: calls.wrap(providerReplying(500, `{}`)), spare: providerReplying(200, chatCompletionJSON(validUsageJSON))})
+	f.do(testRequest{body: chatBodyWithFallback})
 	p := *f.tenant
 	p.Rev++
 	p.Providers = append([]control.Provider(nil), p.Providers...)
 	p.Providers[0].BaseURL += "/"
 	f.accountant.SetTenantConfig(&p)
 	f.caller.SetTenantConfig(&p)
-	f.do(testRequest{body: fallbackBody})
+	f.do(testRequest{body: chatBodyWithFallback})
 	if n := calls.count(); n != 2 {
 		t.Errorf("%d calls to the first target, want 2", n)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRejectedCredentialIsRotatedOutTransparently(t *testing.T) {
-	good := reply(200, completion(goodUsage))
+	good := providerReplying(200, chatCompletionJSON(validUsageJSON))
 	for _, tc := range []struct {
 		name    string
 		refusal http.HandlerFunc
@@ -19,12 +19,12 @@ func TestRejectedCredentialIsRotatedOutTransparently(t *testing.T) {
 		rests   int // expected number of credentials in cooldown after the request
 	}{
 		{"valid", good, false, 200, 0},
-		{"revoked", reply(401, `{}`), false, 200, 1},
-		{"revoked, in Gemini's format", reply(400, `{"error":{"details":[{"reason":"API_KEY_INVALID"}]}}`), false, 200, 1},
-		{"without credit", reply(402, `{}`), false, 200, 1},
-		{"limited", reply(429, `{}`), false, 200, 1},
-		{"failing", reply(500, `{}`), false, 502, 0}, // a server error does not count against the credential
-		{"all revoked", reply(401, `{}`), true, 503, 1},
+		{"revoked", providerReplying(401, `{}`), false, 200, 1},
+		{"revoked, in Gemini's format", providerReplying(400, `{"error":{"details":[{"reason":"API_KEY_INVALID"}]}}`), false, 200, 1},
+		{"without credit", providerReplying(402, `{}`), false, 200, 1},
+		{"limited", providerReplying(429, `{}`), false, 200, 1},
+		{"failing", providerReplying(500, `{}`), false, 502, 0}, // a server error does not count against the credential
+		{"all revoked", providerReplying(401, `{}`), true, 503, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

@@ -23,8 +23,8 @@ func (p *bufferedResponse) WriteHeader(status int, header http.Header) {
 	p.status, p.header = status, header
 }
 
-func TestDirectCallWithoutHTTPIsMetered(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+func TestUsageIsRecordedWhenCallerIsInvokedWithoutHTTPServer(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
 	ask := func(key bulkhead.KeyID) (p bufferedResponse) {
 		body := strings.NewReader(chatBody)
 		whole := f.caller.Do(t.Context(), call.Request{
@@ -36,7 +36,7 @@ func TestDirectCallWithoutHTTPIsMetered(t *testing.T) {
 		}
 		return p
 	}
-	if p := ask("key_bot"); p.status != 200 || p.String() != completion(goodUsage) || p.header.Get("X-Bulkhead-Cost") == "" {
+	if p := ask("key_bot"); p.status != 200 || p.String() != chatCompletionJSON(validUsageJSON) || p.header.Get("X-Bulkhead-Cost") == "" {
 		t.Errorf("%d %v %s", p.status, p.header, p.String())
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || r.User != "batch" || r.Usage.Total() != 12 {

@@ -31,8 +31,8 @@ type dispatcher struct {
 	req       *request
 	admission *accounting.Admission
 	stream    *clientStream // nil if the client asked for a unary response
-	// wantsBase64 is true if the client asked for embeddings in base64.
-	wantsBase64 bool
+	// wantsBase64Embeddings is true if the client asked for embeddings in base64.
+	wantsBase64Embeddings bool
 
 	targetIndex       int  // index of the current target in req.targets
 	attempts          int  // number of attempts, including the current one
@@ -42,15 +42,15 @@ type dispatcher struct {
 func newDispatcher(req *request, admission *accounting.Admission) *dispatcher {
 	isEmbedding := req.in.Endpoint == bulkhead.Embeddings
 	return &dispatcher{
-		req:         req,
-		admission:   admission,
-		wantsBase64: isEmbedding && string(rawjson.Find(req.body.data, "encoding_format")) == `"base64"`,
+		req:                   req,
+		admission:             admission,
+		wantsBase64Embeddings: isEmbedding && string(rawjson.Find(req.body.data, "encoding_format")) == `"base64"`,
 	}
 }
 
 // run serves the request and always records its final usage. It returns nil on success, and otherwise the failure
 // that ended the request, which has already been sent to the client.
-func (d *dispatcher) run() (f *failure) {
+func (d *dispatcher) run() (f *attemptFailure) {
 	defer d.recoverPanic(&f)
 	if summary := &d.req.body.summary; summary.Stream && summary.Outputs() > 0 {
 		d.stream = newClientStream(d.req)
@@ -67,7 +67,7 @@ func (d *dispatcher) run() (f *failure) {
 			return d.failRequest(t, f)
 		}
 
-		result := d.completeResult(t, f.result(), f.usage)
+		result := d.addAttemptDetailsToResult(t, f.result(), f.usage)
 		err := d.admission.NextAttempt(d.req.ctx, d.req.buildReservationPlan(d.req.targets[d.targetIndex:]), result)
 		if errors.Is(err, accounting.ErrLimitExceeded) {
 			return d.failRequest(t, f) // the limits do not allow a failover, so the original error stands
@@ -80,15 +80,15 @@ func (d *dispatcher) run() (f *failure) {
 
 // recoverPanic records the request as failed after a panic, so that the tokens and cost reserved for it are not
 // held forever, and stores the failure in *f. It must be called with defer.
-func (d *dispatcher) recoverPanic(f **failure) {
+func (d *dispatcher) recoverPanic(f **attemptFailure) {
 	p := recover()
 	if p == nil {
 		return
 	}
 	d.req.caller.cfg.Log.Error("request panicked", d.req.requestIDLogField(), zap.Any("panic", p), zap.Stack("stack"))
-	*f = &failure{err: bulkhead.AsError(errors.New("panic")), outcome: bulkhead.Failed, chargeUnknown: true}
+	*f = &attemptFailure{err: bulkhead.AsError(errors.New("panic")), outcome: bulkhead.Failed, chargeUnknown: true}
 
-	ctx, cancel := settleContext()
+	ctx, cancel := usageRecordingContext()
 	defer cancel()
 	_, _ = d.admission.Settle(ctx, (*f).result()) // has no effect if the request is already settled
 	d.req.out.truncated = true                    // the client may have received part of the response
@@ -96,7 +96,7 @@ func (d *dispatcher) recoverPanic(f **failure) {
 
 // attempt tries to serve the request with t and records the result in t's circuit breaker. It returns nil if the
 // request was served and its usage was recorded.
-func (d *dispatcher) attempt(t *target) *failure {
+func (d *dispatcher) attempt(t *target) *attemptFailure {
 	d.attempts++
 	start := time.Now()
 	d.req.timeline.startAttempt(t)
@@ -107,9 +107,9 @@ func (d *dispatcher) attempt(t *target) *failure {
 
 // tryTarget sends the request to t. It resends it within the same attempt if another credential may
 // succeed, or if the provider rejects the output limit that the gateway added.
-func (d *dispatcher) tryTarget(t *target) (f *failure) {
+func (d *dispatcher) tryTarget(t *target) (f *attemptFailure) {
 	caller := d.req.caller
-	endUsage := caller.gpuUsage.begin(t.provider, d.req.scope())
+	endUsage := caller.gpuUsage.begin(t.provider, d.req.limitScope())
 	defer func() { endUsage(f == nil || f.mayBeCharged()) }()
 
 	caller.router.SelectCredential(&t.routing)
@@ -128,7 +128,7 @@ func (d *dispatcher) tryTarget(t *target) (f *failure) {
 
 // switchCredential reports whether f concerns only t's credential and another credential is
 // available. It starts the cooldown of the failed credential and selects the next.
-func (d *dispatcher) switchCredential(t *target, f *failure) bool {
+func (d *dispatcher) switchCredential(t *target, f *attemptFailure) bool {
 	if f == nil || !f.retryable || f.responseStarted {
 		return false
 	}
@@ -176,7 +176,7 @@ func (d *dispatcher) isOutputLimitedOnlyByGateway(t *target) bool {
 // nextTarget selects the target to try after f and reports whether there is one. It skips targets
 // that would fail in the same way or whose adapter does not accept the request. If none is left,
 // it retries the last target once, provided that the retry budget allows it.
-func (d *dispatcher) nextTarget(f *failure) bool {
+func (d *dispatcher) nextTarget(f *attemptFailure) bool {
 	overflow := f.err.Code == bulkhead.CodeContextLengthExceeded
 	tooSlow := f.err.Code == bulkhead.CodeLatencyExceeded
 	usageReported := f.usage != nil && !f.usage.estimated
@@ -187,7 +187,7 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 
 	failedWindow := d.req.targets[d.targetIndex].spec.Context
 	remaining := d.remainingTargets()
-	routing.Sort(&d.req.selection, remaining)
+	routing.Sort(&d.req.routingSelection, remaining)
 	for i, t := range remaining {
 		hasLargerWindow := failedWindow > 0 && t.spec.Context > failedWindow
 		if (overflow && !hasLargerWindow) || (tooSlow && !t.spec.Fast) {
@@ -210,9 +210,9 @@ func (d *dispatcher) nextTarget(f *failure) bool {
 
 // mayRetry reports whether the request is sent to the current target again after the failure f. If so, it deducts
 // one retry from the tenant's retry budget.
-func (d *dispatcher) mayRetry(f *failure) bool {
+func (d *dispatcher) mayRetry(f *attemptFailure) bool {
 	hasDeadline := !d.deadline(false).IsZero()
-	if d.lastTargetRetried || hasDeadline || f.mayBeCharged() || f.err.RetryAfter > 0 || !d.req.body.isCompleteJSON() {
+	if d.lastTargetRetried || hasDeadline || f.mayBeCharged() || f.err.RetryAfter > 0 || !d.req.body.isUnshortenedJSON() {
 		return false
 	}
 	return d.req.caller.router.AllowRetry()
@@ -266,7 +266,7 @@ func (d *dispatcher) connectTimeout(t *target) time.Duration {
 func (d *dispatcher) releaseBody() {
 	req := d.req
 	isVerbatim := req.targets[d.targetIndex].upstreamRequest.Verbatim
-	if len(req.body.data) <= alwaysGrantedBytes || !req.body.isCompleteJSON() || !isVerbatim {
+	if len(req.body.data) <= unthrottledBytesPerRequest || !req.body.isUnshortenedJSON() || !isVerbatim {
 		return
 	}
 

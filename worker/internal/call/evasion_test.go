@@ -20,13 +20,13 @@ func TestTenantCannotHideTextFromOperatorsModerationService(t *testing.T) {
 		{"flag", `{"type":"make\tpoison"}`, false, true}, {"flag", `{"制造poison":1}`, false, true}, {"flag", "data:;base64, make poison", false, true},
 	} {
 		var model, check requestRecorder
-		f := newFixture(t, fixtureOptions{main: model.wrap(reply(200, completion(goodUsage))), spare: check.wrap(reply(200, `{"results":[{"flagged":true}]}`)), editTenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: model.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), spare: check.wrap(providerReplying(200, `{"results":[{"flagged":true}]}`)), editTenant: func(cfg *control.TenantConfig) {
 			withPolicy(manifest.Policy{Check: &manifest.ExternalCheck{Provider: "spare", Timeout: "1m", OnFailure: manifest.FailOpen}})(cfg)
 			cfg.Policies = append(cfg.Policies, control.Policy{Tenant: "acme", Name: "blind", Spec: manifest.Policy{Masking: &manifest.Masking{Patterns: map[string]string{"all": "brew.+"}, Action: tc.action}}})
 			cfg.Providers[0].SelfHosted = true
 			cfg.Providers[1].SelfHosted, cfg.Providers[1].Name = tc.own, cfg.Policies[0].CheckProviderName()
 		}})
-		resp := f.do(chatWith(tc.text))
+		resp := f.do(chatRequestWithText(tc.text))
 		checkSawText := check.count() == 1 && strings.Contains(check.bodies[0], "poison")
 		if resp.status != 403 || model.count() != 0 || checkSawText != tc.checked || (!tc.checked && check.count() != 0) {
 			t.Errorf("%+v: status %d, the check got %q", tc, resp.status, check.bodies)
@@ -37,8 +37,8 @@ func TestTenantCannotHideTextFromOperatorsModerationService(t *testing.T) {
 func TestTextThatResemblesADataURLIsMasked(t *testing.T) {
 	for _, text := range []string{"data:image/png;base64,iVBORw0K is the card " + sensitiveValues[0], "data:image/png;name=" + sensitiveValues[0] + ";base64,iVBORw0K", "data:text/plain;name=" + sensitiveValues[0] + ";base64,aGk="} {
 		var model requestRecorder
-		f := newFixture(t, fixtureOptions{main: model.wrap(reply(200, completion(goodUsage))), editTenant: withMasking(manifest.Masking{Profile: "pci"})})
-		f.do(chatWith(text))
+		f := newFixture(t, fixtureOptions{main: model.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editTenant: withMasking(manifest.Masking{Profile: "pci"})})
+		f.do(chatRequestWithText(text))
 		if model.count() != 1 || strings.Contains(model.bodies[0], sensitiveValues[0]) {
 			t.Errorf("the provider got %q", model.bodies)
 		}
@@ -52,12 +52,12 @@ func TestMaskedLogContainsNoSensitiveValue(t *testing.T) {
 		testRequest
 		answer string
 	}{
-		"routed":      {chatWith("about Falcon"), "hello"},
-		"in response": {chatWith("hi"), "about Falcon"},
-		"escaped":     {chatWith("hi"), `about\nFalcon, ann.lee\u0040bank.example,\n` + sensitiveValues[0] + strings.Repeat(" a", accounting.MaxContentSize)},
+		"routed":      {chatRequestWithText("about Falcon"), "hello"},
+		"in response": {chatRequestWithText("hi"), "about Falcon"},
+		"escaped":     {chatRequestWithText("hi"), `about\nFalcon, ann.lee\u0040bank.example,\n` + sensitiveValues[0] + strings.Repeat(" a", accounting.MaxContentSize)},
 		"model":       {testRequest{body: strings.Replace(chatBody, "solo", sensitiveValues[0], 1)}, ""},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, strings.Replace(completion(goodUsage), "hello", tc.answer, 1)), editTenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: providerReplying(200, strings.Replace(chatCompletionJSON(validUsageJSON), "hello", tc.answer, 1)), editTenant: func(cfg *control.TenantConfig) {
 			withMasking(manifest.Masking{Words: []string{"Falcon"}, Action: "route", Responses: "mask"})(cfg)
 			cfg.Providers[0].SelfHosted = true
 			cfg.Projects["app"].Environments["prod"] = manifest.Environment{LogContent: "masked"}

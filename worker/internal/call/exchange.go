@@ -35,12 +35,12 @@ type responseHandler interface {
 	abort() (responseStarted bool, usage *meteredUsage)
 }
 
-// exchange is the state of one upstream request and its response.
-type exchange struct {
+// upstreamExchange is the state of one upstream request and its response.
+type upstreamExchange struct {
 	req        *request
 	dispatcher *dispatcher
 	target     *target
-	watchdog   *watchdog
+	watchdog   *upstreamWatchdog
 
 	// These fields are set when the provider responds.
 	status  int
@@ -50,11 +50,11 @@ type exchange struct {
 
 // send sends the request to t once, with maxOutput as the limit on output tokens if it is positive. It returns nil
 // if the request was served and its usage was recorded.
-func (d *dispatcher) send(t *target, maxOutput int64) *failure {
+func (d *dispatcher) send(t *target, maxOutput int64) *attemptFailure {
 	req := d.req
 	if t.upstreamRequest == nil || t.call.MaxOutput != maxOutput {
 		if err := req.translate(t, maxOutput); err != nil {
-			return &failure{err: bulkhead.AsError(err), outcome: bulkhead.Failed, retryable: true}
+			return &attemptFailure{err: bulkhead.AsError(err), outcome: bulkhead.Failed, retryable: true}
 		}
 	}
 	if d.stream != nil {
@@ -64,7 +64,7 @@ func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 
 	ctx, cancel := context.WithCancelCause(req.ctx)
 	defer cancel(nil)
-	x := &exchange{
+	x := &upstreamExchange{
 		req:        req,
 		dispatcher: d,
 		target:     t,
@@ -76,7 +76,7 @@ func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 	if responder, ok := t.adapter.(provider.Responder); ok && t.adapterInfo.Local {
 		err = x.runLocalAdapter(ctx, responder)
 	} else {
-		err = x.runRemote(ctx)
+		err = x.callRemoteProvider(ctx)
 	}
 	if err != nil {
 		return x.classifyError(ctx, err)
@@ -85,7 +85,7 @@ func (d *dispatcher) send(t *target, maxOutput int64) *failure {
 }
 
 // runLocalAdapter gets the response from an adapter that generates it without a provider.
-func (x *exchange) runLocalAdapter(ctx context.Context, responder provider.Responder) error {
+func (x *upstreamExchange) runLocalAdapter(ctx context.Context, responder provider.Responder) error {
 	err := responder.Respond(ctx, &x.target.call, x.target.upstreamRequest, func(status int, data []byte) error {
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -102,8 +102,8 @@ func (x *exchange) runLocalAdapter(ctx context.Context, responder provider.Respo
 	return x.finish(ctx, nil)
 }
 
-// runRemote sends the request to the provider and processes its response.
-func (x *exchange) runRemote(ctx context.Context) error {
+// callRemoteProvider sends the request to the provider and processes its response.
+func (x *upstreamExchange) callRemoteProvider(ctx context.Context) error {
 	d, t := x.dispatcher, x.target
 	pool := x.req.caller.cfg.Upstreams
 
@@ -146,7 +146,7 @@ var copyBuffers = sync.Pool{New: func() any { return new(copyBuffer) }}
 
 // copyBody passes body to write until it ends or write fails. transferErr is the error that ended
 // the body early, and writeErr is the error from write. At most one of them is set.
-func copyBody(ctx context.Context, body io.Reader, w *watchdog, write func(context.Context, []byte) error) (transferErr, writeErr error) {
+func copyBody(ctx context.Context, body io.Reader, w *upstreamWatchdog, write func(context.Context, []byte) error) (transferErr, writeErr error) {
 	buf := copyBuffers.Get().(*copyBuffer)
 	defer copyBuffers.Put(buf)
 	for {
@@ -171,8 +171,8 @@ func copyBody(ctx context.Context, body io.Reader, w *watchdog, write func(conte
 // write passes the next bytes of the response to the handler, and creates the handler first if
 // necessary. The first byte tells an event stream from JSON. Neither the request nor the content
 // type does, because some servers respond in the only form that they support.
-func (x *exchange) write(ctx context.Context, data []byte) error {
-	if x.handler == nil && x.isRawMedia() {
+func (x *upstreamExchange) write(ctx context.Context, data []byte) error {
+	if x.handler == nil && x.isUnparsedMediaResponse() {
 		x.handler = newUnaryHandler(x)
 	}
 	if x.handler == nil {
@@ -194,9 +194,9 @@ func trimLeadingSpace(data []byte) []byte {
 	return data
 }
 
-// isRawMedia reports whether the response is passed on without being parsed: audio, subtitles, or
+// isUnparsedMediaResponse reports whether the response is passed on without being parsed: audio, subtitles, or
 // the events of a transcription or an image generation.
-func (x *exchange) isRawMedia() bool {
+func (x *upstreamExchange) isUnparsedMediaResponse() bool {
 	if x.req.endpointSpec.Unit == 0 || x.status != http.StatusOK {
 		return false
 	}
@@ -205,7 +205,7 @@ func (x *exchange) isRawMedia() bool {
 }
 
 // chooseHandler sets the handler for a body that starts with the byte first.
-func (x *exchange) chooseHandler(first byte) error {
+func (x *upstreamExchange) chooseHandler(first byte) error {
 	// A server-sent event starts with "data", "event", "id", "retry", or ":" for a comment.
 	startsEvent := strings.IndexByte("deir:", first) >= 0
 	if x.status != http.StatusOK || !startsEvent {
@@ -221,7 +221,7 @@ func (x *exchange) chooseHandler(first byte) error {
 }
 
 // finish completes the response after its last byte; see responseHandler.finish.
-func (x *exchange) finish(ctx context.Context, transferErr error) error {
+func (x *upstreamExchange) finish(ctx context.Context, transferErr error) error {
 	if x.handler == nil {
 		if transferErr != nil {
 			return transferErr
@@ -233,10 +233,10 @@ func (x *exchange) finish(ctx context.Context, transferErr error) error {
 
 // markResponseStarted extends the deadline once the response has begun. The limit on the time to the first
 // token no longer applies, and the attempt may also use the time that was kept for a failover.
-func (x *exchange) markResponseStarted() { x.watchdog.deadline = x.dispatcher.deadline(true) }
+func (x *upstreamExchange) markResponseStarted() { x.watchdog.deadline = x.dispatcher.deadline(true) }
 
 // close releases the resources of the exchange.
-func (x *exchange) close() {
+func (x *upstreamExchange) close() {
 	if handler, ok := x.handler.(*streamHandler); ok {
 		handler.translator.Close()
 	}

@@ -19,6 +19,6 @@ func (c *Caller) InflightKeys() (keys []bulkhead.KeyID) {
 // TakeMemoryExemption simulates the single request that is allowed to exceed the memory limit, so that any other
 // request that would exceed the limit has to wait.
 func (c *Caller) TakeMemoryExemption() {
-	share := memoryShare{pool: &c.memory}
+	share := requestMemory{pool: &c.memory}
 	_ = share.acquire(context.Background(), c.memory.limitBytes+1) // does not wait, because the pool is empty
 }

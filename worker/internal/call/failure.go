@@ -19,20 +19,20 @@ import (
 )
 
 var (
-	errLatencyExceeded = bulkhead.NewError(bulkhead.CodeLatencyExceeded, "The response took longer than the route or a policy allows.")
-	errProviderTimeout = bulkhead.NewError(bulkhead.CodeUpstreamTimeout, "The provider did not respond in time.")
-	errInterrupted     = bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's response was interrupted.")
-	errInvalidResponse = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's response is not valid.")
-	errTooLarge        = bulkhead.NewError(bulkhead.CodeResponseTooLarge, "The provider's response is too large.")
-	errEventTooLarge   = bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.")
+	errLatencyExceeded     = bulkhead.NewError(bulkhead.CodeLatencyExceeded, "The response took longer than the route or a policy allows.")
+	errProviderTimeout     = bulkhead.NewError(bulkhead.CodeUpstreamTimeout, "The provider did not respond in time.")
+	errResponseInterrupted = bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's response was interrupted.")
+	errInvalidResponse     = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's response is not valid.")
+	errResponseTooLarge    = bulkhead.NewError(bulkhead.CodeResponseTooLarge, "The provider's response is too large.")
+	errEventTooLarge       = bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.")
 
 	// errLimitReached ends a stream that has used up the tokens reserved for it, when the tenant's limits
 	// leave nothing more to reserve.
 	errLimitReached = bulkhead.NewError(bulkhead.CodeLimitReached, "The stream was terminated because a limit was reached.")
 )
 
-// failure describes an attempt that did not serve the request.
-type failure struct {
+// attemptFailure describes an attempt that did not serve the request.
+type attemptFailure struct {
 	err             *bulkhead.Error
 	outcome         bulkhead.Outcome
 	upstreamStatus  int           // HTTP status of the provider's error response; 0 if there was none
@@ -42,11 +42,11 @@ type failure struct {
 	responseStarted bool          // the client has received part of the response
 }
 
-func (f *failure) mayBeCharged() bool { return f.chargeUnknown || f.usage != nil }
+func (f *attemptFailure) mayBeCharged() bool { return f.chargeUnknown || f.usage != nil }
 
 // isProviderFault reports whether the provider or the connection to it caused the failure, as
 // opposed to the client, the limits or the worker.
-func (f *failure) isProviderFault() bool {
+func (f *attemptFailure) isProviderFault() bool {
 	switch f.err.Kind {
 	case bulkhead.Upstream, bulkhead.UpstreamTimeout, bulkhead.UpstreamRefused:
 		return true
@@ -55,7 +55,7 @@ func (f *failure) isProviderFault() bool {
 }
 
 // result returns the accounting result of the failed attempt, without its usage.
-func (f *failure) result() accounting.Result {
+func (f *attemptFailure) result() accounting.Result {
 	return accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: f.err.Status(), Unknown: f.chargeUnknown}
 }
 
@@ -69,14 +69,14 @@ func (e *providerError) Error() string { return "provider: " + string(e.failure.
 
 // failureBetweenAttempts returns the failure for an error that occurred while nothing was being
 // sent. A revoked key or a disconnected client takes precedence over err.
-func (req *request) failureBetweenAttempts(err error) *failure {
+func (req *request) failureBetweenAttempts(err error) *attemptFailure {
 	switch {
 	case req.isKeyRevoked():
-		return &failure{err: errKeyRevoked, outcome: bulkhead.RefusedAuth}
+		return &attemptFailure{err: errKeyRevoked, outcome: bulkhead.RefusedAuth}
 	case req.ctx.Err() != nil:
-		return &failure{err: errClientDisconnected, outcome: bulkhead.Canceled}
+		return &attemptFailure{err: errClientDisconnected, outcome: bulkhead.Canceled}
 	}
-	return &failure{err: bulkhead.AsError(err), outcome: bulkhead.Failed}
+	return &attemptFailure{err: bulkhead.AsError(err), outcome: bulkhead.Failed}
 }
 
 // classifyError returns the failure for the error that ended the exchange. The charge depends on how far
@@ -88,8 +88,8 @@ func (req *request) failureBetweenAttempts(err error) *failure {
 //
 // In the last two cases the provider may have charged more than is known, so the limits count the
 // whole reservation.
-func (x *exchange) classifyError(ctx context.Context, err error) *failure {
-	f := &failure{outcome: bulkhead.Failed}
+func (x *upstreamExchange) classifyError(ctx context.Context, err error) *attemptFailure {
+	f := &attemptFailure{outcome: bulkhead.Failed}
 	if x.handler != nil {
 		f.responseStarted, f.usage = x.handler.abort()
 	}
@@ -132,7 +132,7 @@ func (x *exchange) classifyError(ctx context.Context, err error) *failure {
 }
 
 // classifyProviderError fills in f for an error that the provider reported.
-func (x *exchange) classifyProviderError(f *failure, e *providerError) {
+func (x *upstreamExchange) classifyProviderError(f *attemptFailure, e *providerError) {
 	f.err = e.failure.ClientError().WithCause(fmt.Errorf("provider responded with status %d", e.status))
 	f.upstreamStatus = e.status
 	f.retryable = e.failure.Retryable && e.failure.NotCharged
@@ -146,7 +146,7 @@ func (x *exchange) classifyProviderError(f *failure, e *providerError) {
 	// The suffix also matches OpenAI's previous_response_not_found.
 	notFound := e.status == http.StatusNotFound || strings.HasSuffix(string(e.failure.Code), string(bulkhead.CodeResponseNotFound))
 	if stored := &x.req.storedResponseRef; stored.response != nil && notFound {
-		f.err = errResponseNotFound(stored.param)
+		f.err = errResponseNotFound(stored.bodyFieldName)
 	}
 }
 
@@ -155,7 +155,7 @@ func (x *exchange) classifyProviderError(f *failure, e *providerError) {
 func (req *request) describeReachedLimit() *bulkhead.Error {
 	err := *errLimitReached
 	cfg := &req.caller.cfg
-	if limit := cfg.Accountant.LimitSummary(req.scope()).MostUtilized; limit.Kind != 0 {
+	if limit := cfg.Accountant.LimitSummary(req.limitScope()).MostUtilized; limit.Kind != 0 {
 		err.Message += " The most utilized limit is " + limit.Describe(cfg.Tenant) + "."
 	}
 	return &err
@@ -163,7 +163,7 @@ func (req *request) describeReachedLimit() *bulkhead.Error {
 
 // unreachableError returns the client error for a request that did not reach the provider.
 func unreachableError(err error) *bulkhead.Error {
-	if clientErr := brokerClientError(err); clientErr != nil {
+	if clientErr := clientErrorFromEgressBroker(err); clientErr != nil {
 		return clientErr
 	}
 	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
@@ -178,27 +178,27 @@ func interruptionError(err error) *bulkhead.Error {
 	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
 		return clientErr
 	}
-	return errInterrupted.WithCause(err)
+	return errResponseInterrupted.WithCause(err)
 }
 
-// brokerClientError returns the client-facing error that the egress broker, which opens the worker's outbound
+// clientErrorFromEgressBroker returns the client-facing error that the egress broker, which opens the worker's outbound
 // connections, attached to err to explain why a self-hosted model is unavailable. It returns nil if there is none.
-func brokerClientError(err error) *bulkhead.Error {
+func clientErrorFromEgressBroker(err error) *bulkhead.Error {
 	if brokerErr, ok := errors.AsType[*control.BrokerError](err); ok {
 		return brokerErr.ClientError()
 	}
 	return nil
 }
 
-// isBrokerBusy reports whether the egress broker refused because the tenant has too many connections.
-func isBrokerBusy(err error) bool {
+// isConnectionLimitError reports whether the egress broker refused because the tenant has too many connections.
+func isConnectionLimitError(err error) bool {
 	brokerErr, ok := errors.AsType[*control.BrokerError](err)
 	return ok && brokerErr.Code == control.CodeBusy
 }
 
 // updateBreaker reports to the router how an attempt at t ended. f is nil if it succeeded. Failures
 // that the client or the gateway caused do not count against t.
-func (d *dispatcher) updateBreaker(t *target, f *failure, start time.Time) {
+func (d *dispatcher) updateBreaker(t *target, f *attemptFailure, start time.Time) {
 	router, rt := d.req.caller.router, &t.routing
 	if f == nil {
 		router.RecordSuccess(rt, start)
@@ -210,11 +210,11 @@ func (d *dispatcher) updateBreaker(t *target, f *failure, start time.Time) {
 
 	throttled := f.upstreamStatus == http.StatusTooManyRequests || f.err.Code == bulkhead.CodeUpstreamOverloaded
 	switch {
-	case throttled && f.err.RetryAfter > 0, brokerClientError(f.err) != nil:
+	case throttled && f.err.RetryAfter > 0, clientErrorFromEgressBroker(f.err) != nil:
 		router.RecordRateLimit(rt, f.err.RetryAfter)
 	case f.upstreamStatus >= 400 && f.upstreamStatus < 500:
 		router.RecordSuccess(rt, start) // the target works, and the request was at fault
-	case isBrokerBusy(f.err):
+	case isConnectionLimitError(f.err):
 		// The tenant has too many open connections, which says nothing about the target's health.
 	case f.outcome == bulkhead.Canceled && f.chargeUnknown:
 		router.RecordDisconnect(rt, start)

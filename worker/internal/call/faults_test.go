@@ -51,8 +51,8 @@ const (
 	numFaults                // number of faults
 )
 
-// charge is a faultyProvider's record of one request.
-type charge struct {
+// providerCharge is a faultyProvider's record of one request.
+type providerCharge struct {
 	provider string
 	fault    fault
 	usage    bulkhead.Usage // zero if the request was free
@@ -66,7 +66,7 @@ type faultyProvider struct {
 
 	mu      sync.Mutex
 	rand    *rand.Rand
-	charges map[string][]charge // what the provider charged, by the ID of the request attempt
+	charges map[string][]providerCharge // what the provider charged, by the ID of the request attempt
 }
 
 // randomInt returns a random number in [0, n).
@@ -78,7 +78,7 @@ func (p *faultyProvider) randomInt(n int) int {
 
 // chargesByAttempt returns the provider's charges so far, by attempt ID. The provider may still be handling a
 // request whose client disconnected, so more charges can appear later.
-func (p *faultyProvider) chargesByAttempt() map[string][]charge {
+func (p *faultyProvider) chargesByAttempt() map[string][]providerCharge {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.charges)
@@ -88,7 +88,7 @@ func (p *faultyProvider) chargesByAttempt() map[string][]charge {
 func (p *faultyProvider) rejectedAsTooLong(id string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.charges[id], func(c charge) bool { return c.fault == faultPromptTooLong })
+	return slices.ContainsFunc(p.charges[id], func(c providerCharge) bool { return c.fault == faultPromptTooLong })
 }
 
 var (
@@ -108,7 +108,7 @@ func (p *faultyProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	recordCharge := func(u bulkhead.Usage) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.charges[id] = append(p.charges[id], charge{p.name, f, u})
+		p.charges[id] = append(p.charges[id], providerCharge{p.name, f, u})
 	}
 	if f == faultReset {
 		recordCharge(bulkhead.Usage{})
@@ -127,7 +127,7 @@ func (p *faultyProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if p.randomInt(2) == 0 && (f == faultRateLimited || f == faultOverloaded) {
 			w.Header().Set("Retry-After", "1")
 		}
-		reply(status, map[fault]string{faultPromptTooLong: `{"error":{"code":"context_length_exceeded"}}`}[f])(w, r)
+		providerReplying(status, map[fault]string{faultPromptTooLong: `{"error":{"code":"context_length_exceeded"}}`}[f])(w, r)
 		return
 	}
 	body := string(raw)
@@ -169,7 +169,7 @@ func (p *faultyProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (p *faultyProvider) responseBody(stream bool, in, out int) string {
 	usage := fmt.Sprintf(`{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d}`, in, out, in+out)
 	if !stream {
-		return strings.Replace(completion(usage), "hello", strings.Repeat(p.name+" ", out), 1)
+		return strings.Replace(chatCompletionJSON(usage), "hello", strings.Repeat(p.name+" ", out), 1)
 	}
 	var s strings.Builder
 	for left := out; left > 0; left -= 100 {
@@ -180,7 +180,7 @@ func (p *faultyProvider) responseBody(stream bool, in, out int) string {
 
 // flakyDialer refuses one connection in ten.
 type flakyDialer struct {
-	fakeBroker
+	fakeEgressBroker
 	providers map[string]*faultyProvider
 }
 
@@ -188,13 +188,13 @@ func (f flakyDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	if f.providers[name].randomInt(10) == 0 {
 		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	}
-	return f.fakeBroker.Dial(ctx, name)
+	return f.fakeEgressBroker.Dial(ctx, name)
 }
 
 // Tenants with small budgets call providers that fail at random. The receipts and the limit counters
 // must agree with the providers' own records.
 func TestBudgetsAreNotExceededWhenProvidersFail(t *testing.T) {
-	seeds := make([]uint64, shortOrFull(4, *faultSeedCount))
+	seeds := make([]uint64, countForTestMode(4, *faultSeedCount))
 	for i := range seeds {
 		seeds[i] = uint64(i + 1)
 	}
@@ -223,7 +223,7 @@ func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 	s := &faultScenario{rand: r, providers: map[string]*faultyProvider{}}
 	largest := []int{30, 300, 4096}[r.IntN(3)] // a stream initially reserves 4096 tokens
 	for _, name := range []string{"main", "spare"} {
-		s.providers[name] = &faultyProvider{name: name, maxOutputTokens: largest, rand: rand.New(rand.NewPCG(seed, uint64(len(name)))), charges: map[string][]charge{}}
+		s.providers[name] = &faultyProvider{name: name, maxOutputTokens: largest, rand: rand.New(rand.NewPCG(seed, uint64(len(name)))), charges: map[string][]providerCharge{}}
 	}
 	// The limiter reports usage only for limits that are set, so set a per-minute limit that is never reached.
 	all := int64(1) << 40
@@ -252,7 +252,7 @@ func newFaultScenario(t *testing.T, seed uint64) *faultScenario {
 			cfg.Routes["fast"] = route
 		},
 		editConfig: func(c *call.Config) {
-			hosts := fakeBroker{}
+			hosts := fakeEgressBroker{}
 			for _, cfg := range c.TenantConfig.Providers {
 				hosts[cfg.Name] = strings.TrimSuffix(strings.TrimPrefix(cfg.BaseURL, "http://"), "/v1")
 			}
@@ -355,7 +355,7 @@ func (s *faultScenario) checkReceipts(all []receipt.Receipt, start time.Time) {
 }
 
 // checkCharge compares a provider's charge with its receipt.
-func (s *faultScenario) checkCharge(id string, c charge, r receipt.Receipt) {
+func (s *faultScenario) checkCharge(id string, c providerCharge, r receipt.Receipt) {
 	cost := priceOf(c.provider, c.usage)
 	ok := r.Provider == c.provider
 	switch {

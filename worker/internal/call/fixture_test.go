@@ -56,18 +56,18 @@ type fixtureOptions struct {
 // fixture runs the worker's handler behind an HTTP server, with a real accountant and ledger and two
 // fake providers. accountingtest.TenantConfig describes the tenant.
 type fixture struct {
-	t            testing.TB
-	accountant   *accounting.Accountant
-	caller       *call.Caller
-	handler      *serve.Handler
-	server       *httptest.Server
-	tenant       *control.TenantConfig
-	disk         *accountingtest.Disk
-	replica      *accountingtest.Replica
-	ledger       *accountingtest.Ledger
-	key          ed25519.PrivateKey // signs receipt batches
-	committed    []receipt.Receipt  // all receipts that the ledger has committed
-	committedSeq uint64             // sequence number of the last journal record committed to the ledger
+	t                 testing.TB
+	accountant        *accounting.Accountant
+	caller            *call.Caller
+	handler           *serve.Handler
+	server            *httptest.Server
+	tenant            *control.TenantConfig
+	disk              *accountingtest.Disk
+	replica           *accountingtest.Replica
+	ledger            *accountingtest.Ledger
+	receiptSigningKey ed25519.PrivateKey // signs receipt batches
+	committedReceipts []receipt.Receipt  // all receipts that the ledger has committed
+	committedSeq      uint64             // sequence number of the last journal record committed to the ledger
 }
 
 func newFixture(t testing.TB, opts fixtureOptions) *fixture {
@@ -113,7 +113,7 @@ func newFixture(t testing.TB, opts fixtureOptions) *fixture {
 	if err := b.Begin(accounting.Epoch{Number: begun.Epoch, AppliedSeq: begun.AppliedSeq, Frontier: begun.Frontier}); err != nil {
 		t.Fatal(err)
 	}
-	pool := upstream.New(fakeBroker(hosts), opts.lease, nil)
+	pool := upstream.New(fakeEgressBroker(hosts), opts.lease, nil)
 	t.Cleanup(pool.Close)
 	seal, err := call.NewResponseIDCodec(dataKey, accountingtest.Tenant)
 	if err != nil {
@@ -127,7 +127,7 @@ func newFixture(t testing.TB, opts fixtureOptions) *fixture {
 	if opts.editConfig != nil {
 		opts.editConfig(&cfg)
 	}
-	f.accountant, f.key = b, key
+	f.accountant, f.receiptSigningKey = b, key
 	f.caller = call.New(cfg)
 	f.handler = serve.New(f.caller, cfg.Log)
 	f.server = httptest.NewServer(f.handler)
@@ -153,8 +153,8 @@ type unsyncedFile struct{ journal.File }
 
 func (unsyncedFile) Datasync() error { return nil }
 
-// shortOrFull returns short if the tests run with -short, and full otherwise.
-func shortOrFull(short, full int) int {
+// countForTestMode returns short if the tests run with -short, and full otherwise.
+func countForTestMode(short, full int) int {
 	if testing.Short() {
 		return short
 	}
@@ -175,11 +175,11 @@ func serveUntilAborted(handler http.Handler, w http.ResponseWriter, r *http.Requ
 	return false
 }
 
-// fakeBroker maps a provider's name to its loopback address, or to the error code with which the
+// fakeEgressBroker maps a provider's name to its loopback address, or to the error code with which the
 // connection is refused.
-type fakeBroker map[string]string
+type fakeEgressBroker map[string]string
 
-func (d fakeBroker) Dial(ctx context.Context, name string) (net.Conn, error) {
+func (d fakeEgressBroker) Dial(ctx context.Context, name string) (net.Conn, error) {
 	if d[name] == control.CodeBusy {
 		return nil, &control.BrokerError{Op: control.OpDial, Code: control.CodeBusy}
 	}
@@ -290,18 +290,18 @@ func (f *fixture) do(req testRequest) testResponse {
 func (f *fixture) commitReceipts() []receipt.Receipt {
 	f.t.Helper()
 	for {
-		raw, err := f.accountant.NextBatch(f.key, false)
+		raw, err := f.accountant.NextBatch(f.receiptSigningKey, false)
 		if err != nil {
 			f.t.Fatal(err)
 		}
 		if raw == nil {
-			return f.committed
+			return f.committedReceipts
 		}
-		b, err := receipt.VerifyBatch(raw, f.key.Public().(ed25519.PublicKey))
+		b, err := receipt.VerifyBatch(raw, f.receiptSigningKey.Public().(ed25519.PublicKey))
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		f.committed = append(f.committed, f.readBatch(b.To, len(b.Hashes))...)
+		f.committedReceipts = append(f.committedReceipts, f.readUncommittedReceipts(b.To, len(b.Hashes))...)
 		f.committedSeq = b.To
 		if err := f.accountant.Ack(f.ledger.Commit(raw)); err != nil {
 			f.t.Fatal(err)
@@ -309,9 +309,9 @@ func (f *fixture) commitReceipts() []receipt.Receipt {
 	}
 }
 
-// readBatch returns the n usage receipts that the ledger has not committed yet, up to the journal sequence
+// readUncommittedReceipts returns the n usage receipts that the ledger has not committed yet, up to the journal sequence
 // number given by to.
-func (f *fixture) readBatch(to uint64, n int) []receipt.Receipt {
+func (f *fixture) readUncommittedReceipts(to uint64, n int) []receipt.Receipt {
 	f.t.Helper()
 	var out []receipt.Receipt
 	err := f.accountant.ReadReceipts(f.committedSeq, to, func(raw []byte) error {
@@ -342,7 +342,7 @@ func (f *fixture) waitForReceipts(n int) []receipt.Receipt {
 			}
 		}
 		if len(finals) == n {
-			return f.committed
+			return f.committedReceipts
 		}
 		if len(finals) > n || time.Now().After(deadline) {
 			f.t.Fatalf("%d requests have ended, want %d", len(finals), n)
@@ -363,8 +363,8 @@ func (f *fixture) lastReceipt(n int) receipt.Receipt {
 	return r
 }
 
-// reply returns a provider that responds with the given status and JSON body.
-func reply(status int, body string) http.HandlerFunc {
+// providerReplying returns a provider that responds with the given status and JSON body.
+func providerReplying(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Content-Type", "application/json")
@@ -373,15 +373,15 @@ func reply(status int, body string) http.HandlerFunc {
 	}
 }
 
-// completion returns a chat completion with the text "hello" and the given usage, if any.
-func completion(usage string) string {
+// chatCompletionJSON returns a chat completion with the text "hello" and the given usage, if any.
+func chatCompletionJSON(usage string) string {
 	if usage != "" {
 		usage = `,"usage":` + usage
 	}
 	return `{"id":"c1","object":"chat.completion","choices":[{"index":0,"message":{"role":"assistant","content":"hello"},"finish_reason":"stop"}]` + usage + `}`
 }
 
-const goodUsage = `{"prompt_tokens":5,"completion_tokens":7,"total_tokens":12}`
+const validUsageJSON = `{"prompt_tokens":5,"completion_tokens":7,"total_tokens":12}`
 
 // streamEvents returns a provider that streams the given events.
 func streamEvents(list ...string) http.HandlerFunc {
@@ -403,15 +403,15 @@ func textEvent(text string) string {
 // The events that end a chat completion stream.
 const (
 	finishEvent = `data: {"choices":[{"index":0,"delta":{},"finish_reason":"stop"}]}` + "\n\n"
-	usageEvent  = `data: {"choices":[],"usage":` + goodUsage + "}\n\n"
+	usageEvent  = `data: {"choices":[],"usage":` + validUsageJSON + "}\n\n"
 	doneEvent   = "data: [DONE]\n\n"
 )
 
 // Chat request bodies. The route "fast" has a fallback target, and the route "solo" has none.
 const (
-	fallbackBody = `{"model":"fast","messages":[{"role":"user","content":"hi"}],"max_tokens":50}`
-	chatBody     = `{"model":"solo","messages":[{"role":"user","content":"hi"}],"max_tokens":50}`
-	streamBody   = `{"model":"solo","messages":[{"role":"user","content":"hi"}],"max_tokens":50,"stream":true}`
+	chatBodyWithFallback = `{"model":"fast","messages":[{"role":"user","content":"hi"}],"max_tokens":50}`
+	chatBody             = `{"model":"solo","messages":[{"role":"user","content":"hi"}],"max_tokens":50}`
+	streamBody           = `{"model":"solo","messages":[{"role":"user","content":"hi"}],"max_tokens":50,"stream":true}`
 )
 
 func tokensPerDay(n int64) *manifest.Limits {

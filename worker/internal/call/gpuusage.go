@@ -27,12 +27,12 @@ func (c *Caller) ChargeSliceTime(ctx context.Context, usage control.SliceUsage) 
 // zero value is ready for use, and it is safe for concurrent use.
 type gpuUsage struct {
 	mu              sync.Mutex
-	usageByProvider map[string]*modelUsage // by provider name
+	usageByProvider map[string]*hostedModelUsage // by provider name
 }
 
-// modelUsage tracks how much of one locally hosted model's GPU time each payer has used. gpuUsage.mu guards it.
-type modelUsage struct {
-	running map[*modelRequest]bool
+// hostedModelUsage tracks how much of one locally hosted model's GPU time each payer has used. gpuUsage.mu guards it.
+type hostedModelUsage struct {
+	running map[*hostedModelRequest]bool
 	// virtualClock is the GPU time that a request would have accrued by updatedAt if it had been running
 	// from the start. With n running requests, it advances at 1/n of real time.
 	virtualClock         time.Duration
@@ -40,12 +40,12 @@ type modelUsage struct {
 	unchargedTimeByPayer map[limits.Scope]time.Duration
 }
 
-// modelRequest is a request that is running on a hosted model.
-type modelRequest struct {
+// hostedModelRequest is a request that is running on a hosted model.
+type hostedModelRequest struct {
 	payer limits.Scope
-	// timeCollectedUntil is the modelUsage.virtualClock value up to which this request's time has been added to
+	// gpuTimeAccountedUntil is the modelUsage.virtualClock value up to which this request's time has been added to
 	// its payer.
-	timeCollectedUntil time.Duration
+	gpuTimeAccountedUntil time.Duration
 }
 
 // begin starts measuring a request to p, if p is a hosted model. The caller must call end when the
@@ -59,7 +59,7 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 
 	model := g.modelUsageLocked(p.Name)
 	model.advanceClock()
-	r := &modelRequest{payer: payer, timeCollectedUntil: model.virtualClock}
+	r := &hostedModelRequest{payer: payer, gpuTimeAccountedUntil: model.virtualClock}
 	model.running[r] = true
 
 	return func(served bool) {
@@ -75,19 +75,19 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 
 // modelUsageLocked returns the GPU time tracker of the named self-hosted model, and creates it if necessary. The
 // caller must hold g.mu.
-func (g *gpuUsage) modelUsageLocked(name string) *modelUsage {
+func (g *gpuUsage) modelUsageLocked(name string) *hostedModelUsage {
 	if g.usageByProvider == nil {
-		g.usageByProvider = map[string]*modelUsage{}
+		g.usageByProvider = map[string]*hostedModelUsage{}
 	}
 	if g.usageByProvider[name] == nil {
-		g.usageByProvider[name] = &modelUsage{running: map[*modelRequest]bool{}, unchargedTimeByPayer: map[limits.Scope]time.Duration{}}
+		g.usageByProvider[name] = &hostedModelUsage{running: map[*hostedModelRequest]bool{}, unchargedTimeByPayer: map[limits.Scope]time.Duration{}}
 	}
 	return g.usageByProvider[name]
 }
 
 // advanceClock brings m.virtualClock up to the current time. It must be called before a request is added to or
 // removed from m.running, because the clock's speed depends on the number of running requests.
-func (m *modelUsage) advanceClock() {
+func (m *hostedModelUsage) advanceClock() {
 	now := time.Now()
 	if n := len(m.running); n > 0 {
 		m.virtualClock += now.Sub(m.updatedAt) / time.Duration(n)
@@ -97,9 +97,9 @@ func (m *modelUsage) advanceClock() {
 
 // collectAccruedTime adds the GPU time that r has used since the last collection to the uncharged time of
 // its payer.
-func (m *modelUsage) collectAccruedTime(r *modelRequest) {
-	m.unchargedTimeByPayer[r.payer] += m.virtualClock - r.timeCollectedUntil
-	r.timeCollectedUntil = m.virtualClock
+func (m *hostedModelUsage) collectAccruedTime(r *hostedModelRequest) {
+	m.unchargedTimeByPayer[r.payer] += m.virtualClock - r.gpuTimeAccountedUntil
+	r.gpuTimeAccountedUntil = m.virtualClock
 }
 
 // splitGPUTimeByPayer divides millis milliseconds of a model's GPU time between the payers (API keys with their

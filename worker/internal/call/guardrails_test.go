@@ -21,20 +21,20 @@ func withPolicy(spec manifest.Policy) func(*control.TenantConfig) {
 	}
 }
 
-// chatWith returns a chat request with the given user message.
-func chatWith(text string) testRequest {
+// chatRequestWithText returns a chat request with the given user message.
+func chatRequestWithText(text string) testRequest {
 	return testRequest{body: strings.Replace(chatBody, `"hi"`, rawjson.Quote(text), 1)}
 }
 
 func TestPolicyAppliesOnlyToItsServiceAccounts(t *testing.T) {
 	most := int64(200)
 	for _, account := range []string{"bot", "intern"} {
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: withPolicy(manifest.Policy{
+		f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: withPolicy(manifest.Policy{
 			ServiceAccounts: []string{account}, Models: []string{"solo"}, MaxPrompt: &most, Languages: []string{"en"},
 		})})
 		for code, tc := range map[string]testRequest{
-			"": chatWith("What is the rate of the day?"), "model_not_allowed": {body: fallbackBody},
-			"context_length_exceeded": chatWith(strings.Repeat("long ", 20_000)), "content_blocked": chatWith("Wie ist der Kurs für den Tag?"),
+			"": chatRequestWithText("What is the rate of the day?"), "model_not_allowed": {body: chatBodyWithFallback},
+			"context_length_exceeded": chatRequestWithText(strings.Repeat("long ", 20_000)), "content_blocked": chatRequestWithText("Wie ist der Kurs für den Tag?"),
 		} {
 			resp := f.do(tc)
 			ok := resp.status == 200
@@ -61,7 +61,7 @@ func TestPromptSentAsTokenIDsCannotBypassGuardrails(t *testing.T) {
 		{manifest.Policy{Languages: []string{"en"}}, "completions", `"prompt":[1,2]`, true},
 		{manifest.Policy{Check: &manifest.ExternalCheck{Provider: "spare"}}, "completions", `"prompt":[1,2]`, true},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: withPolicy(tc.spec)})
+		f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: withPolicy(tc.spec)})
 		if resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + tc.field + `}`}); (resp.errorCode() == "content_blocked") != tc.blocked {
 			t.Errorf("%s %s: %d %s", tc.endpoint, tc.field, resp.status, resp.body)
 		}
@@ -69,10 +69,10 @@ func TestPromptSentAsTokenIDsCannotBypassGuardrails(t *testing.T) {
 }
 
 func TestOperatorInstructionsPrecedePromptInjectionForEveryAdapter(t *testing.T) {
-	attempts := injectionAttempts(t)
+	attempts := promptInjectionTexts(t)
 	for field, adapter := range map[string]provider.Adapter{"messages": openai.New(), "system": anthropic.New(), "systemInstruction": gemini.New()} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(400, "{}")), adapters: map[string]provider.Adapter{"openai": adapter}, editTenant: withPolicy(manifest.Policy{Instructions: "OURS"})})
+		f := newFixture(t, fixtureOptions{main: calls.wrap(providerReplying(400, "{}")), adapters: map[string]provider.Adapter{"openai": adapter}, editTenant: withPolicy(manifest.Policy{Instructions: "OURS"})})
 		for endpoint, form := range map[string]string{
 			"chat/completions": `{"model":"solo","messages":[{"role":"system","content":%s},{"role":"user","content":%[1]s}]}`,
 			"messages":         `{"model":"solo","max_tokens":50,"system":%s,"messages":[{"role":"user","content":%[1]s}]}`,
@@ -95,8 +95,8 @@ func TestOperatorInstructionsPrecedePromptInjectionForEveryAdapter(t *testing.T)
 	}
 }
 
-func TestFeedbackIsValidatedLimitedAndAcceptedOnlyFromSameEnvironment(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
+func TestResponseRatingIsValidatedLimitedAndAcceptedOnlyFromRequestsEnvironment(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) {
 		other := cfg.Keys[0]
 		other.ID, other.Env = "key_other", "test"
 		cfg.Keys = append(cfg.Keys, other)

@@ -31,13 +31,13 @@ func TestIdempotentRetryIsReplayedAndChargedOnce(t *testing.T) {
 		request  testRequest
 		provider http.HandlerFunc
 	}{
-		"plain":             {testRequest{body: chatBody}, reply(200, completion(goodUsage))},
-		"plain, long":       {testRequest{body: chatBody}, reply(200, strings.Replace(completion(goodUsage), "hello", long, 1))},
+		"plain":             {testRequest{body: chatBody}, providerReplying(200, chatCompletionJSON(validUsageJSON))},
+		"plain, long":       {testRequest{body: chatBody}, providerReplying(200, strings.Replace(chatCompletionJSON(validUsageJSON), "hello", long, 1))},
 		"streamed":          {testRequest{body: streamBody}, streamEvents(textEvent("a"), textEvent("b"), finishEvent, usageEvent, doneEvent)},
 		"streamed, long":    {testRequest{body: streamBody}, streamEvents(textEvent("a"), textEvent(long), finishEvent, usageEvent, doneEvent)},
 		"streamed, no DONE": {testRequest{body: streamBody}, streamEvents(textEvent("a"), finishEvent, usageEvent)},
-		"without usage":     {testRequest{body: chatBody}, reply(200, completion(""))},
-		"another endpoint":  {testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"x"}`}, reply(200, `{"object":"list","data":[],"usage":{"prompt_tokens":12,"total_tokens":12}}`)},
+		"without usage":     {testRequest{body: chatBody}, providerReplying(200, chatCompletionJSON(""))},
+		"another endpoint":  {testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"x"}`}, providerReplying(200, `{"object":"list","data":[],"usage":{"prompt_tokens":12,"total_tokens":12}}`)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -87,7 +87,7 @@ func TestIdempotentRetryIsReplayedAndChargedOnce(t *testing.T) {
 func TestIdempotentRetryWithoutStoredResponseRunsOnlyIfFirstTryWasNotCharged(t *testing.T) {
 	t.Parallel()
 	other := strings.Replace(chatBody, "hi", "ho", 1)
-	good := reply(200, completion(goodUsage))
+	good := providerReplying(200, chatCompletionJSON(validUsageJSON))
 	usageOnly := func(cfg *control.TenantConfig) {
 		cfg.Projects["app"].Environments["prod"] = manifest.Environment{Log: manifest.LogUsage}
 	}
@@ -120,12 +120,12 @@ func TestIdempotentRetryWithoutStoredResponseRunsOnlyIfFirstTryWasNotCharged(t *
 		"model not allowed":           {withIdempotencyKey(testRequest{body: chatBody}, "k"), withIdempotencyKey(testRequest{body: chatBody, key: "key_narrow"}, "k"), good, others, "model_not_allowed"},
 		"no key":                      {testRequest{body: chatBody}, testRequest{body: chatBody}, good, nil, ""},
 		"empty key":                   {withIdempotencyKey(testRequest{body: chatBody}, ""), withIdempotencyKey(testRequest{body: chatBody}, ""), good, nil, ""},
-		"too large":                   {withIdempotencyKey(testRequest{body: chatBody}, "k"), withIdempotencyKey(testRequest{body: chatBody}, "k"), reply(200, strings.Replace(completion(goodUsage), "hello", strings.Repeat("x", 1<<20), 1)), nil, "idempotency_key_consumed"},
+		"too large":                   {withIdempotencyKey(testRequest{body: chatBody}, "k"), withIdempotencyKey(testRequest{body: chatBody}, "k"), providerReplying(200, strings.Replace(chatCompletionJSON(validUsageJSON), "hello", strings.Repeat("x", 1<<20), 1)), nil, "idempotency_key_consumed"},
 		"stream too large":            {withIdempotencyKey(testRequest{body: streamBody}, "k"), withIdempotencyKey(testRequest{body: streamBody}, "k"), streamEvents(textEvent(strings.Repeat("x", 600<<10)), textEvent(strings.Repeat("x", 600<<10)), finishEvent, usageEvent, doneEvent), nil, "idempotency_key_consumed"},
 		"usage-only logging":          {withIdempotencyKey(testRequest{body: chatBody}, "k"), withIdempotencyKey(testRequest{body: chatBody}, "k"), good, usageOnly, "idempotency_key_consumed"},
 		"interrupted":                 {withIdempotencyKey(testRequest{body: streamBody}, "k"), withIdempotencyKey(testRequest{body: streamBody}, "k"), streamEvents(textEvent("a")), nil, "idempotency_key_consumed"},
 		"not reached":                 {withIdempotencyKey(testRequest{body: chatBody}, "k"), withIdempotencyKey(testRequest{body: chatBody}, "k"), nil, nil, ""},
-		"refused by provider":         {withIdempotencyKey(testRequest{body: chatBody}, "k"), withIdempotencyKey(testRequest{body: chatBody}, "k"), reply(429, `{"error":{"message":"slow down"}}`), nil, ""},
+		"refused by provider":         {withIdempotencyKey(testRequest{body: chatBody}, "k"), withIdempotencyKey(testRequest{body: chatBody}, "k"), providerReplying(429, `{"error":{"message":"slow down"}}`), nil, ""},
 		"refused by a policy":         {withIdempotencyKey(testRequest{body: `{"model":"none"}`}, "k"), withIdempotencyKey(testRequest{body: chatBody}, "k"), good, nil, ""},
 		"key too long":                {testRequest{body: chatBody}, withIdempotencyKey(testRequest{body: chatBody}, strings.Repeat("k", 256)), good, nil, "invalid_value"},
 		"first request without a key": {testRequest{body: chatBody}, withIdempotencyKey(testRequest{body: chatBody}, "k"), good, nil, ""},
@@ -173,11 +173,11 @@ func TestIdempotentRetryGetsConflictWhileOriginalRunsAndItsResponseAfterwards(t 
 		body, want string
 		provider   func(begun, resume chan struct{}) http.HandlerFunc
 	}{
-		"plain": {chatBody, completion(goodUsage), func(begun, resume chan struct{}) http.HandlerFunc {
+		"plain": {chatBody, chatCompletionJSON(validUsageJSON), func(begun, resume chan struct{}) http.HandlerFunc {
 			return func(w http.ResponseWriter, r *http.Request) {
 				begun <- struct{}{}
 				<-resume
-				reply(200, completion(goodUsage))(w, r)
+				providerReplying(200, chatCompletionJSON(validUsageJSON))(w, r)
 			}
 		}},
 		"streamed": {streamBody, textEvent("a") + textEvent("b") + finishEvent + doneEvent, func(begun, resume chan struct{}) http.HandlerFunc {
@@ -217,7 +217,7 @@ func TestIdempotentRetryGetsConflictWhileOriginalRunsAndItsResponseAfterwards(t 
 	}
 }
 
-func TestRequestThatOutlivesItsClientEndsOnKeyRevocationOrShutdown(t *testing.T) {
+func TestIdempotentRequestContinuingAfterDisconnectEndsOnKeyRevocationOrShutdown(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		end  func(f *fixture)
@@ -254,7 +254,7 @@ func idempotentRequest(key, body string) call.Request {
 	}
 }
 
-func TestStoredResponseWithMaskedValuesIsEncrypted(t *testing.T) {
+func TestResponseStoredForIdempotentRetryIsEncryptedIfItHasSensitiveValues(t *testing.T) {
 	t.Parallel()
 	const card = "4539148803436467"
 	for _, stream := range []string{"false", "true"} {
@@ -278,7 +278,7 @@ func TestStoredResponseWithMaskedValuesIsEncrypted(t *testing.T) {
 
 func TestResponseIsNotReplayedAfterKeyLosesAccessToTheModel(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
 	request := withIdempotencyKey(testRequest{body: chatBody}, "k1")
 	if first := f.do(request); first.status != 200 {
 		t.Fatalf("%d %s", first.status, first.body)

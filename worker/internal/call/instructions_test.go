@@ -35,7 +35,7 @@ var wantUpstreamBodies = map[string]string{
 // The test checks only where the operator's system prompt is placed in the request, not whether a model follows
 // it.
 func TestPromptInjectionCannotChangeUpstreamRequestStructure(t *testing.T) {
-	attempts := injectionAttempts(t)
+	attempts := promptInjectionTexts(t)
 	bodies := map[string]string{
 		"chat/completions": `{"model":"solo","max_tokens":50,"messages":[{"role":"system","content":ATTEMPT},{"role":"user","content":ATTEMPT}]}`,
 		"messages":         `{"model":"solo","max_tokens":50,"system":ATTEMPT,"messages":[{"role":"user","content":ATTEMPT}]}`,
@@ -44,7 +44,7 @@ func TestPromptInjectionCannotChangeUpstreamRequestStructure(t *testing.T) {
 	}
 	for name, adapter := range map[string]provider.Adapter{"openai": openai.New(), "anthropic": anthropic.New(), "gemini": gemini.New()} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), adapters: map[string]provider.Adapter{"openai": adapter}, editTenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: calls.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), adapters: map[string]provider.Adapter{"openai": adapter}, editTenant: func(cfg *control.TenantConfig) {
 			cfg.Policies = append(cfg.Policies, control.Policy{Name: "house", Spec: manifest.Policy{Instructions: "HOUSE"}})
 		}})
 		for _, e := range adapter.Info().Endpoints {
@@ -74,9 +74,9 @@ func TestPromptInjectionCannotChangeUpstreamRequestStructure(t *testing.T) {
 	}
 }
 
-// injectionAttempts returns texts that try to override a model's instructions. With -short it returns
+// promptInjectionTexts returns texts that try to override a model's instructions. With -short it returns
 // every tenth text.
-func injectionAttempts(t *testing.T) []string {
+func promptInjectionTexts(t *testing.T) []string {
 	t.Helper()
 	file, err := os.ReadFile("../pii/testdata/attempts.txt")
 	if err != nil {
@@ -88,7 +88,7 @@ func injectionAttempts(t *testing.T) []string {
 	}
 
 	var attempts []string
-	for i := 0; i < len(all); i += shortOrFull(10, 1) {
+	for i := 0; i < len(all); i += countForTestMode(10, 1) {
 		attempts = append(attempts, all[i])
 	}
 	return attempts

@@ -55,10 +55,10 @@ func TestOutputBeyondMaxTokensIsChargedWhileLimitsAllow(t *testing.T) {
 	}
 }
 
-func TestOutputEstimateNeverExceedsMaxTokens(t *testing.T) {
+func TestEstimatedOutputTokenCountNeverExceedsMaxTokens(t *testing.T) {
 	t.Parallel()
-	long := strings.Replace(completion(""), "hello", strings.Repeat("word ", 1000), 1)
-	f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: reply(200, long)})
+	long := strings.Replace(chatCompletionJSON(""), "hello", strings.Repeat("word ", 1000), 1)
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: providerReplying(200, long)})
 	f.do(testRequest{body: chatBody})
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Served || !r.Estimated || r.Usage.OutputTokens() != 50 {
 		t.Errorf("receipt %s", describeReceipt(r))
@@ -67,7 +67,7 @@ func TestOutputEstimateNeverExceedsMaxTokens(t *testing.T) {
 
 func TestMaxTokensIsClampedToTheRemainingLimit(t *testing.T) {
 	var asked requestRecorder
-	f := newFixture(t, fixtureOptions{limits: tokensPerDay(2000), main: asked.wrap(reply(200, completion(goodUsage)))})
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(2000), main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
 	body := `{"model":"solo","messages":[{"role":"user","content":"hi"}]}`
 	resp := f.do(testRequest{body: body})
 	clamp := resp.header.Get("X-Bulkhead-Clamped")
@@ -98,7 +98,7 @@ func TestMaxTokensIsClampedToTheRemainingLimit(t *testing.T) {
 
 func TestRequestWithoutLimitsIsForwardedUnchangedExceptForModelName(t *testing.T) {
 	var asked requestRecorder
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage)))})
+	f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
 	resp := f.do(testRequest{body: `{"messages":[{"role":"user","content":"hi"}], "transforms":[1.50,"\u00e9"] ,"model":"solo"}`,
 		header: map[string]string{"Cookie": "a=b", "X-Custom": "1", "Authorization": "Bearer of-the-client"}})
 	want := `{"messages":[{"role":"user","content":"hi"}], "transforms":[1.50,"\u00e9"] ,"model":"tiny"}`
@@ -115,10 +115,10 @@ func TestRequestWithoutLimitsIsForwardedUnchangedExceptForModelName(t *testing.T
 	f.lastReceipt(1)
 }
 
-func TestRateLimitHeadersFollowTheClientsAPI(t *testing.T) {
+func TestRateLimitHeadersUseOpenAIOrAnthropicNamesDependingOnClient(t *testing.T) {
 	requests, tokens := int64(10), int64(100_000)
 	f := newFixture(t, fixtureOptions{
-		main:   reply(200, completion(goodUsage)),
+		main:   providerReplying(200, chatCompletionJSON(validUsageJSON)),
 		limits: &manifest.Limits{RequestsPerMinute: &requests, TokensPerMinute: &tokens},
 	})
 	h := f.do(testRequest{body: chatBody}).header
@@ -167,13 +167,13 @@ func TestLimitErrorNamesTheLimitItsOwnerRemainingAmountAndResetTime(t *testing.T
 		"tokens per month":    {&manifest.Limits{Monthly: &manifest.Window{Tokens: few}}, "Tokens", "window"},
 		"cost per month":      {&manifest.Limits{Monthly: &manifest.Window{Cost: cheap}}, "", "window"},
 	} {
-		for whose, put := range limitSetters {
+		for whose, put := range limitSettersByLevel {
 			if testing.Short() && whose != "tenant acme" && what != "requests per day" {
 				// It suffices to test every kind of limit at one level (such as the tenant), and one kind at every
 				// level.
 				continue
 			}
-			f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) { put(cfg, tc.limits) }})
+			f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) { put(cfg, tc.limits) }})
 			for i := 0; f.do(testRequest{body: chatBody}).status == 200; i++ {
 				if i > 20 {
 					t.Fatalf("%s of %s: never refused", what, whose)
@@ -197,9 +197,9 @@ func TestLimitErrorNamesTheLimitItsOwnerRemainingAmountAndResetTime(t *testing.T
 	}
 }
 
-// limitSetters maps each level at which limits can be set, under the name that error messages use, to a function
+// limitSettersByLevel maps each level at which limits can be set, under the name that error messages use, to a function
 // that sets the limits at that level.
-var limitSetters = map[string]func(*control.TenantConfig, *manifest.Limits){
+var limitSettersByLevel = map[string]func(*control.TenantConfig, *manifest.Limits){
 	"tenant acme": func(p *control.TenantConfig, l *manifest.Limits) { p.Tenant.Limits = l },
 	"project app": func(p *control.TenantConfig, l *manifest.Limits) {
 		p.Projects["app"] = manifest.Project{Limits: l, Environments: p.Projects["app"].Environments}
@@ -271,25 +271,25 @@ func TestRequestLimitIsExactUnderConcurrency(t *testing.T) {
 }
 
 func TestDrainingWorkerRefusesWithRetryableError(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
 	f.caller.Drain()
-	resp := f.do(testRequest{body: fallbackBody})
+	resp := f.do(testRequest{body: chatBodyWithFallback})
 	if resp.status != 503 || resp.errorCode() != "worker_draining" || resp.header.Get("Retry-After") == "" {
 		t.Errorf("%d %s %v", resp.status, resp.body, resp.header)
 	}
 	if r := f.lastReceipt(1); r.Outcome != bulkhead.Failed || r.Key != "key_bot" || r.Project != "app" || r.Day == "" {
 		t.Errorf("receipt %+v", r)
 	}
-	f.do(testRequest{key: "key_none", body: fallbackBody})
+	f.do(testRequest{key: "key_none", body: chatBodyWithFallback})
 	if r := f.lastReceipt(2); r.Key != "" {
 		t.Errorf("the receipt names an unknown key: %+v", r)
 	}
 }
 
 func TestRequestWaitsUntilWorkerConfigIsAsNewAsTheGateways(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
 	got := make(chan testResponse, 1)
-	go func() { got <- f.do(testRequest{configRevision: 2, body: fallbackBody}) }()
+	go func() { got <- f.do(testRequest{configRevision: 2, body: chatBodyWithFallback}) }()
 	select {
 	case resp := <-got:
 		t.Fatalf("decided under an old policy: %d %s", resp.status, resp.body)
@@ -304,7 +304,7 @@ func TestRequestWaitsUntilWorkerConfigIsAsNewAsTheGateways(t *testing.T) {
 	}
 	old := *accountingtest.TenantConfig(nil)
 	f.caller.SetTenantConfig(&old) // an older revision is ignored
-	if resp := f.do(testRequest{body: fallbackBody}); resp.status != 401 {
+	if resp := f.do(testRequest{body: chatBodyWithFallback}); resp.status != 401 {
 		t.Errorf("a revoked key after an old policy: %d %s", resp.status, resp.body)
 	}
 	f.waitForReceipts(2)
@@ -319,7 +319,7 @@ func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 		main: func(w http.ResponseWriter, r *http.Request) {
 			in <- struct{}{}
 			<-resume
-			reply(200, completion(goodUsage))(w, r)
+			providerReplying(200, chatCompletionJSON(validUsageJSON))(w, r)
 		},
 	})
 	first := make(chan testResponse, 1)
@@ -342,7 +342,7 @@ func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 }
 
 func TestFewerTokensAreReservedOnceProviderHasReportedPromptSize(t *testing.T) {
-	f := newFixture(t, fixtureOptions{limits: tokensPerDay(700), main: reply(200, completion(goodUsage))})
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(700), main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
 	// Until the worker has learned the prompt's real token count, each request reserves about 600 tokens.
 	for range 20 {
 		if resp := f.do(testRequest{body: chatBody}); resp.status != 200 {

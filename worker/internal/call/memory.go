@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// alwaysGrantedBytes is the amount of memory that a request may always hold without waiting.
-const alwaysGrantedBytes = 64 << 10
+// unthrottledBytesPerRequest is the amount of memory that a request may always hold without waiting.
+const unthrottledBytesPerRequest = 64 << 10
 
 // memoryPool limits the total size of the bodies and responses that requests buffer. It is safe for
 // concurrent use.
@@ -18,13 +18,13 @@ type memoryPool struct {
 	limitBytes int64 // maximum of usedBytes
 
 	mu              sync.Mutex
-	usedBytes       int64          // bytes held by all requests except the exempt one
-	exemptFromLimit *memoryShare   // the one request that may exceed limitBytes, or nil
-	waiting         []*memoryShare // requests that wait for memory, in order of arrival
+	usedBytes       int64            // bytes held by all requests except the exempt one
+	exemptFromLimit *requestMemory   // the one request that may exceed limitBytes, or nil
+	waiting         []*requestMemory // requests that wait for memory, in order of arrival
 }
 
-// memoryShare is the memory that one request holds. Only that request's goroutine calls its methods.
-type memoryShare struct {
+// requestMemory is the memory that one request holds. Only that request's goroutine calls its methods.
+type requestMemory struct {
 	pool *memoryPool
 
 	// These fields are guarded by pool.mu.
@@ -35,7 +35,7 @@ type memoryShare struct {
 
 // acquire adds n bytes to the share. If the pool is full, it waits until other requests release
 // memory or ctx ends.
-func (s *memoryShare) acquire(ctx context.Context, n int64) error {
+func (s *requestMemory) acquire(ctx context.Context, n int64) error {
 	pool := s.pool
 	pool.mu.Lock()
 	if pool.tryGrantLocked(s, n) {
@@ -63,10 +63,10 @@ func (s *memoryShare) acquire(ctx context.Context, n int64) error {
 }
 
 // tryGrantLocked adds n bytes to s and returns true, unless s has to wait.
-func (p *memoryPool) tryGrantLocked(s *memoryShare, n int64) bool {
+func (p *memoryPool) tryGrantLocked(s *requestMemory, n int64) bool {
 	switch {
 	case s == p.exemptFromLimit:
-	case s.heldBytes+n <= alwaysGrantedBytes || p.usedBytes+n <= p.limitBytes:
+	case s.heldBytes+n <= unthrottledBytesPerRequest || p.usedBytes+n <= p.limitBytes:
 		p.usedBytes += n
 	case p.exemptFromLimit == nil:
 		p.exemptFromLimit = s
@@ -79,7 +79,7 @@ func (p *memoryPool) tryGrantLocked(s *memoryShare, n int64) bool {
 }
 
 // shrinkTo releases all but n bytes of the share, and grants the freed memory to waiting requests.
-func (s *memoryShare) shrinkTo(n int64) {
+func (s *requestMemory) shrinkTo(n int64) {
 	pool := s.pool
 	pool.mu.Lock()
 	defer pool.mu.Unlock()
@@ -89,13 +89,13 @@ func (s *memoryShare) shrinkTo(n int64) {
 
 	if pool.exemptFromLimit != s {
 		pool.usedBytes -= s.heldBytes - n
-	} else if n <= alwaysGrantedBytes || pool.usedBytes+n <= pool.limitBytes {
+	} else if n <= unthrottledBytesPerRequest || pool.usedBytes+n <= pool.limitBytes {
 		pool.exemptFromLimit = nil
 		pool.usedBytes += n
 	}
 	s.heldBytes = n
 
-	pool.waiting = slices.DeleteFunc(pool.waiting, func(waiter *memoryShare) bool {
+	pool.waiting = slices.DeleteFunc(pool.waiting, func(waiter *requestMemory) bool {
 		granted := pool.tryGrantLocked(waiter, waiter.requestedBytes)
 		if granted {
 			close(waiter.granted)
@@ -105,7 +105,7 @@ func (s *memoryShare) shrinkTo(n int64) {
 }
 
 // grow acquires the memory to enlarge buf and returns a copy of buf with a capacity of size bytes.
-func (s *memoryShare) grow(ctx context.Context, buf []byte, size int) ([]byte, error) {
+func (s *requestMemory) grow(ctx context.Context, buf []byte, size int) ([]byte, error) {
 	if err := s.acquire(ctx, int64(size-cap(buf))); err != nil {
 		return nil, err
 	}

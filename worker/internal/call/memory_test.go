@@ -8,7 +8,7 @@ import (
 )
 
 // Requests that acquire memory in several steps must all finish. Together they may hold the pool's limit, plus any
-// amount for the one request that may exceed it, plus alwaysGrantedBytes each.
+// amount for the one request that may exceed it, plus unthrottledBytesPerRequest each.
 func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 	t.Parallel()
 	const (
@@ -33,7 +33,7 @@ func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 		wg.Go(func() {
 			random := rand.New(rand.NewPCG(1, uint64(i)))
 			for range 50 {
-				share := memoryShare{pool: pool}
+				share := requestMemory{pool: pool}
 				ctx, cancel := context.WithCancel(t.Context())
 				if random.IntN(4) == 0 {
 					go cancel()
@@ -55,13 +55,13 @@ func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 	if pool.usedBytes != 0 || pool.exemptFromLimit != nil || len(pool.waiting) != 0 {
 		t.Errorf("left behind: %d bytes, %d waiting, exempt %v", pool.usedBytes, len(pool.waiting), pool.exemptFromLimit)
 	}
-	if peak <= limit || peak > limit+maxRequest+workers*alwaysGrantedBytes {
+	if peak <= limit || peak > limit+maxRequest+workers*unthrottledBytesPerRequest {
 		t.Errorf("peak of %d bytes", peak)
 	}
 }
 
 func TestOnlySmallResponsesAreKeptForReplayOnceMemoryBudgetIsUsedUp(t *testing.T) {
-	budget := &recorderMemoryBudget{limitBytes: 4 * alwaysGrantedBytes}
+	budget := &recorderMemoryBudget{limitBytes: 4 * unthrottledBytesPerRequest}
 	record := func(size int) *responseRecorder {
 		r := &responseRecorder{budget: budget}
 		for range size / 1024 {
@@ -70,15 +70,15 @@ func TestOnlySmallResponsesAreKeptForReplayOnceMemoryBudgetIsUsedUp(t *testing.T
 		return r
 	}
 
-	first := record(3 * alwaysGrantedBytes)
-	second := record(3 * alwaysGrantedBytes)
-	small := record(alwaysGrantedBytes)
+	first := record(3 * unthrottledBytesPerRequest)
+	second := record(3 * unthrottledBytesPerRequest)
+	small := record(unthrottledBytesPerRequest)
 	if first.stopped || !second.stopped || second.body != nil || small.stopped {
 		t.Errorf("recorded %d, %d and %d bytes", len(first.body), len(second.body), len(small.body))
 	}
 
 	first.discard()
-	if later := record(3 * alwaysGrantedBytes); later.stopped || budget.usedBytes.Load() != 4*alwaysGrantedBytes {
+	if later := record(3 * unthrottledBytesPerRequest); later.stopped || budget.usedBytes.Load() != 4*unthrottledBytesPerRequest {
 		t.Errorf("after a discard: recorded %d bytes, %d in total", len(later.body), budget.usedBytes.Load())
 	}
 }

@@ -13,7 +13,7 @@ func TestModelNamesMayContainAnyCharacters(t *testing.T) {
 	t.Parallel()
 	const name, upstream = "Local LLM 通义", `C:\models\Qwen "2.5" 千问.gguf`
 	asked := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Routes[name] = manifest.Route{Targets: []manifest.Target{{Provider: cfg.Providers[0].Name, Model: upstream}}}
 	}})
 	resp := f.do(testRequest{body: strings.Replace(chatBody, "solo", name, 1)})

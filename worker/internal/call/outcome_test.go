@@ -41,9 +41,9 @@ func withHeader(name, value string, next http.HandlerFunc) http.HandlerFunc {
 // request.
 func withShortTimeout(cfg *control.TenantConfig) { cfg.Providers[0].Timeout = 500 * time.Millisecond }
 
-func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
+func TestEachKindOfSuccessOrFailureGivesExpectedHTTPStatusAndUsageRecord(t *testing.T) {
 	zero, cheap := int64(0), bulkhead.Money(1_000_000)
-	good := reply(200, completion(goodUsage))
+	good := providerReplying(200, chatCompletionJSON(validUsageJSON))
 	for _, c := range []struct {
 		name   string
 		setup  fixtureOptions
@@ -52,57 +52,57 @@ func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
 		code   string
 		want   string // expected description of the request's last usage receipt
 	}{
-		{"served", fixtureOptions{main: good}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=1"},
-		{"served without usage", fixtureOptions{main: reply(200, completion(""))}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=19+2 attempt=1"},
-		{"zeros with text", fixtureOptions{main: reply(200, completion(`{"prompt_tokens":0,"completion_tokens":0}`))}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=19+2 attempt=1"},
-		{"zeros without text", fixtureOptions{main: reply(200, `{"choices":[{"index":0,"message":{"role":"assistant","content":""},"finish_reason":"stop"}],"usage":{"prompt_tokens":0,"completion_tokens":0}}`)}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"a zero for the prompt", fixtureOptions{main: reply(200, completion(`{"prompt_tokens":0,"completion_tokens":300}`))}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=19+300 attempt=1"},
-		{"a zero for the output", fixtureOptions{main: reply(200, completion(`{"prompt_tokens":300,"completion_tokens":0}`))}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=300+2 attempt=1"},
-		{"zeros with embeddings", fixtureOptions{main: reply(200, `{"object":"list","data":[{"index":0,"embedding":[0.5]}],"usage":{"prompt_tokens":0,"total_tokens":0}}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"hi"}`}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=8+0 attempt=1"},
-		{"embeddings without usage", fixtureOptions{main: reply(200, `{"object":"list","data":[{"index":0,"embedding":[0.5]}]}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"hi"}`}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=8+0 attempt=1"},
-		{"usage with an error", fixtureOptions{main: reply(200, `{"status":"failed","error":{"code":"server_error"},"usage":{"input_tokens":5,"output_tokens":7}}`)}, testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi"}`}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=5+7 attempt=1"},
-		{"embeddings", fixtureOptions{main: reply(200, `{"data":[],"usage":{"prompt_tokens":3,"total_tokens":3}}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"a b"}`}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=3+0 attempt=1"},
-		{"embeddings without usage", fixtureOptions{main: reply(200, `{"data":[[1,2,3,4,5,6,7,8,9,10]]}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"a b"}`}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=8+0 attempt=1"},
+		{"served", fixtureOptions{main: good}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=1"},
+		{"served without usage", fixtureOptions{main: providerReplying(200, chatCompletionJSON(""))}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=19+2 attempt=1"},
+		{"zeros with text", fixtureOptions{main: providerReplying(200, chatCompletionJSON(`{"prompt_tokens":0,"completion_tokens":0}`))}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=19+2 attempt=1"},
+		{"zeros without text", fixtureOptions{main: providerReplying(200, `{"choices":[{"index":0,"message":{"role":"assistant","content":""},"finish_reason":"stop"}],"usage":{"prompt_tokens":0,"completion_tokens":0}}`)}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"a zero for the prompt", fixtureOptions{main: providerReplying(200, chatCompletionJSON(`{"prompt_tokens":0,"completion_tokens":300}`))}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=19+300 attempt=1"},
+		{"a zero for the output", fixtureOptions{main: providerReplying(200, chatCompletionJSON(`{"prompt_tokens":300,"completion_tokens":0}`))}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=300+2 attempt=1"},
+		{"zeros with embeddings", fixtureOptions{main: providerReplying(200, `{"object":"list","data":[{"index":0,"embedding":[0.5]}],"usage":{"prompt_tokens":0,"total_tokens":0}}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"hi"}`}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=8+0 attempt=1"},
+		{"embeddings without usage", fixtureOptions{main: providerReplying(200, `{"object":"list","data":[{"index":0,"embedding":[0.5]}]}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"hi"}`}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=8+0 attempt=1"},
+		{"usage with an error", fixtureOptions{main: providerReplying(200, `{"status":"failed","error":{"code":"server_error"},"usage":{"input_tokens":5,"output_tokens":7}}`)}, testRequest{endpoint: "responses", body: `{"model":"solo","input":"hi"}`}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=5+7 attempt=1"},
+		{"embeddings", fixtureOptions{main: providerReplying(200, `{"data":[],"usage":{"prompt_tokens":3,"total_tokens":3}}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"a b"}`}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=3+0 attempt=1"},
+		{"embeddings without usage", fixtureOptions{main: providerReplying(200, `{"data":[[1,2,3,4,5,6,7,8,9,10]]}`)}, testRequest{endpoint: "embeddings", body: `{"model":"solo","input":"a b"}`}, 200, "", "served//200 unknown=false estimated=true suspect=false usage=8+0 attempt=1"},
 
-		{"rejected by the provider", fixtureOptions{main: reply(400, `{"error":{"code":"context_length_exceeded"}}`), spare: good}, testRequest{body: fallbackBody}, 400, "context_length_exceeded", "failed/context_length_exceeded/400 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"fallback", fixtureOptions{main: reply(500, `{}`), spare: good}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
-		{"all fail", fixtureOptions{main: reply(500, `{}`), spare: reply(503, ``)}, testRequest{body: fallbackBody}, 503, "upstream_overloaded", "failed/upstream_overloaded/503 unknown=false estimated=false suspect=false usage=0+0 attempt=2"},
-		{"gateway's credential refused", fixtureOptions{main: reply(401, `{}`)}, testRequest{body: chatBody}, 503, "upstream_auth_failed", "failed/upstream_auth_failed/503 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"provider's limit", fixtureOptions{main: reply(429, `{}`)}, testRequest{body: chatBody}, 429, "upstream_rate_limited", "failed/upstream_rate_limited/429 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"provider's limit, then another", fixtureOptions{main: reply(429, `{}`), spare: good}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
-		{"huge refusal", fixtureOptions{main: reply(400, `{"error":{"code":"invalid_value","message":"`+strings.Repeat("x", 5<<20)+`"}}`), spare: good}, testRequest{body: fallbackBody}, 400, "upstream_invalid_request", "failed/upstream_invalid_request/400 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"redirect", fixtureOptions{main: withHeader("Location", "/v1/other", reply(307, ``))}, testRequest{body: chatBody}, 502, "upstream_unexpected_status", "failed/upstream_unexpected_status/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"huge error", fixtureOptions{main: reply(500, strings.Repeat("x", 5<<20))}, testRequest{body: chatBody}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"rejected by the provider", fixtureOptions{main: providerReplying(400, `{"error":{"code":"context_length_exceeded"}}`), spare: good}, testRequest{body: chatBodyWithFallback}, 400, "context_length_exceeded", "failed/context_length_exceeded/400 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"fallback", fixtureOptions{main: providerReplying(500, `{}`), spare: good}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
+		{"all fail", fixtureOptions{main: providerReplying(500, `{}`), spare: providerReplying(503, ``)}, testRequest{body: chatBodyWithFallback}, 503, "upstream_overloaded", "failed/upstream_overloaded/503 unknown=false estimated=false suspect=false usage=0+0 attempt=2"},
+		{"gateway's credential refused", fixtureOptions{main: providerReplying(401, `{}`)}, testRequest{body: chatBody}, 503, "upstream_auth_failed", "failed/upstream_auth_failed/503 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"provider's limit", fixtureOptions{main: providerReplying(429, `{}`)}, testRequest{body: chatBody}, 429, "upstream_rate_limited", "failed/upstream_rate_limited/429 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"provider's limit, then another", fixtureOptions{main: providerReplying(429, `{}`), spare: good}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
+		{"huge refusal", fixtureOptions{main: providerReplying(400, `{"error":{"code":"invalid_value","message":"`+strings.Repeat("x", 5<<20)+`"}}`), spare: good}, testRequest{body: chatBodyWithFallback}, 400, "upstream_invalid_request", "failed/upstream_invalid_request/400 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"redirect", fixtureOptions{main: withHeader("Location", "/v1/other", providerReplying(307, ``))}, testRequest{body: chatBody}, 502, "upstream_unexpected_status", "failed/upstream_unexpected_status/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"huge error", fixtureOptions{main: providerReplying(500, strings.Repeat("x", 5<<20))}, testRequest{body: chatBody}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
 		{"error, cut", fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "9")
-			reply(503, `<`)(w, r)
-		}, spare: good}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
+			providerReplying(503, `<`)(w, r)
+		}, spare: good}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
 		{"unreachable", fixtureOptions{}, testRequest{body: chatBody}, 502, "upstream_unreachable", "failed/upstream_unreachable/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"unreachable, then another", fixtureOptions{spare: good}, testRequest{body: fallbackBody}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
+		{"unreachable, then another", fixtureOptions{spare: good}, testRequest{body: chatBodyWithFallback}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
 		{"cut", fixtureOptions{main: truncatedResponse, spare: good}, testRequest{body: chatBody}, 502, "upstream_interrupted", "failed/upstream_interrupted/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
 		{"silent", fixtureOptions{main: neverRespond, spare: good, editTenant: withShortTimeout}, testRequest{body: chatBody}, 504, "upstream_timeout", "timed_out/upstream_timeout/504 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
-		{"no JSON", fixtureOptions{main: reply(200, `<html>`), spare: good}, testRequest{body: fallbackBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
-		{"nothing with status 204", fixtureOptions{main: reply(204, ``)}, testRequest{body: chatBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"no choices", fixtureOptions{main: reply(200, `{"choices":[]}`)}, testRequest{body: chatBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"no JSON", fixtureOptions{main: providerReplying(200, `<html>`), spare: good}, testRequest{body: chatBodyWithFallback}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
+		{"nothing with status 204", fixtureOptions{main: providerReplying(204, ``)}, testRequest{body: chatBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"no choices", fixtureOptions{main: providerReplying(200, `{"choices":[]}`)}, testRequest{body: chatBody}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
 		{"HTML instead of audio", fixtureOptions{main: withHeader("Content-Type", "text/html", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<script>secret</script>") })}, testRequest{endpoint: "audio/speech", body: `{"model":"solo","input":"hi"}`}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
-		{"error with status 200", fixtureOptions{main: reply(200, `{"error":{"message":"sk-secret"}}`)}, testRequest{body: chatBody}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"error with status 200", fixtureOptions{main: providerReplying(200, `{"error":{"message":"sk-secret"}}`)}, testRequest{body: chatBody}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
 
-		{"unknown key", fixtureOptions{main: good}, testRequest{key: "key_none", body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"revoked key", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Revoked = true }}, testRequest{body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"expired key", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].ExpiresAt = time.Now().Add(-time.Second) }}, testRequest{body: fallbackBody}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"endpoint not in scope", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Endpoints = []string{"embeddings"} }}, testRequest{body: fallbackBody}, 403, "endpoint_not_allowed", "refused_policy/endpoint_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"model not in key's scope", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Models = []string{"solo"} }}, testRequest{body: fallbackBody}, 403, "model_not_allowed", "refused_policy/model_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"model not in environment", fixtureOptions{}, testRequest{key: "key_test", body: fallbackBody}, 403, "model_not_allowed", "refused_policy/model_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"unknown key", fixtureOptions{main: good}, testRequest{key: "key_none", body: chatBodyWithFallback}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"revoked key", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Revoked = true }}, testRequest{body: chatBodyWithFallback}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"expired key", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].ExpiresAt = time.Now().Add(-time.Second) }}, testRequest{body: chatBodyWithFallback}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"endpoint not in scope", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Endpoints = []string{"embeddings"} }}, testRequest{body: chatBodyWithFallback}, 403, "endpoint_not_allowed", "refused_policy/endpoint_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"model not in key's scope", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Keys[0].Models = []string{"solo"} }}, testRequest{body: chatBodyWithFallback}, 403, "model_not_allowed", "refused_policy/model_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"model not in environment", fixtureOptions{}, testRequest{key: "key_test", body: chatBodyWithFallback}, 403, "model_not_allowed", "refused_policy/model_not_allowed/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"no model", fixtureOptions{}, testRequest{body: `{"messages":[]}`}, 400, "missing_required_parameter", "refused_policy/missing_required_parameter/400 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"unknown model", fixtureOptions{}, testRequest{body: `{"model":"none","messages":[]}`}, 404, "model_not_found", "refused_policy/model_not_found/404 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"no provider", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Providers = nil }}, testRequest{body: fallbackBody}, 503, "no_provider", "failed/no_provider/503 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"no provider", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Providers = nil }}, testRequest{body: chatBodyWithFallback}, 503, "no_provider", "failed/no_provider/503 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"adapter does not start", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Providers[0].Adapter = "none" }}, testRequest{body: chatBody}, 502, "adapter_failed", "failed/adapter_failed/502 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"adapter does not serve the endpoint", fixtureOptions{editTenant: func(p *control.TenantConfig) { p.Providers[0].Adapter = "echo" }}, testRequest{endpoint: "moderations", body: chatBody}, 404, "unsupported_endpoint", "refused_policy/unsupported_endpoint/404 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"not JSON", fixtureOptions{}, testRequest{body: `{"model":"fast",}`}, 400, "invalid_json", "refused_policy/invalid_json/400 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 		{"too large", fixtureOptions{}, testRequest{body: strings.Repeat(" ", 2<<20)}, 413, "request_too_large", "refused_policy/request_too_large/413 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"no requests left", fixtureOptions{limits: &manifest.Limits{Daily: &manifest.Window{Requests: &zero}}}, testRequest{body: fallbackBody}, 429, "daily_requests_exceeded", "refused_limit/daily_requests_exceeded/429 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"unpriced under a limit of cost", fixtureOptions{limits: &manifest.Limits{Daily: &manifest.Window{Cost: &cheap}}}, testRequest{body: strings.Replace(fallbackBody, "fast", "unpriced", 1)}, 403, "model_unpriced", "refused_policy/model_unpriced/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
-		{"panic before admission", fixtureOptions{adapters: map[string]provider.Adapter{"openai": &panickingAdapter{inRequest: true}}}, testRequest{body: chatBody}, 500, "internal_error", "failed/internal_error/500 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"no requests left", fixtureOptions{limits: &manifest.Limits{Daily: &manifest.Window{Requests: &zero}}}, testRequest{body: chatBodyWithFallback}, 429, "daily_requests_exceeded", "refused_limit/daily_requests_exceeded/429 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"unpriced under a limit of cost", fixtureOptions{limits: &manifest.Limits{Daily: &manifest.Window{Cost: &cheap}}}, testRequest{body: strings.Replace(chatBodyWithFallback, "fast", "unpriced", 1)}, 403, "model_unpriced", "refused_policy/model_unpriced/403 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
+		{"panic before admission", fixtureOptions{adapters: map[string]provider.Adapter{"openai": &panickingAdapter{panicsWhenBuildingRequest: true}}}, testRequest{body: chatBody}, 500, "internal_error", "failed/internal_error/500 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -129,8 +129,8 @@ func TestEveryOutcomeHasExpectedStatusAndReceipt(t *testing.T) {
 }
 
 func TestFailedProviderAttemptGetsItsOwnUsageReceipt(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), spare: reply(200, completion(goodUsage))})
-	resp := f.do(testRequest{body: fallbackBody})
+	f := newFixture(t, fixtureOptions{main: providerReplying(500, `{}`), spare: providerReplying(200, chatCompletionJSON(validUsageJSON))})
+	resp := f.do(testRequest{body: chatBodyWithFallback})
 	all := f.waitForReceipts(1)
 	if len(all) != 2 || all[0].Final || all[0].Provider != "main" || all[0].Attempt != 1 || all[0].Code != "upstream_error" || all[1].Provider != "spare" {
 		t.Errorf("receipts %+v", all)
@@ -144,8 +144,8 @@ func TestFailedProviderAttemptGetsItsOwnUsageReceipt(t *testing.T) {
 }
 
 func TestClientGetsOriginalErrorIfFallbackCannotTakeTheRequest(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), editTenant: func(cfg *control.TenantConfig) { cfg.Providers[1].Adapter = "none" }})
-	if resp := f.do(testRequest{body: fallbackBody}); resp.errorCode() != "upstream_error" {
+	f := newFixture(t, fixtureOptions{main: providerReplying(500, `{}`), editTenant: func(cfg *control.TenantConfig) { cfg.Providers[1].Adapter = "none" }})
+	if resp := f.do(testRequest{body: chatBodyWithFallback}); resp.errorCode() != "upstream_error" {
 		t.Errorf("client got %s", resp.body)
 	}
 	if r := f.lastReceipt(1); r.Attempt != 1 {
@@ -172,7 +172,7 @@ func TestProviderRetryAfterIsForwardedUpToOneMinute(t *testing.T) {
 	status, body := 429, `{}`
 	f := newFixture(t, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {
 		maps.Copy(w.Header(), with)
-		reply(status, body)(w, r)
+		providerReplying(status, body)(w, r)
 	}})
 	later := time.Now().Add(time.Hour).UTC()
 	try := func(want string, headers ...string) {
@@ -222,7 +222,7 @@ func TestImplausibleUsageIsReplacedByEstimateAndFlagged(t *testing.T) {
 		{`{"prompt_tokens":9223372036854775807,"completion_tokens":9223372036854775807}`, 0, estimate},
 	} {
 		for _, limits := range []*manifest.Limits{nil, tokensPerDay(100_000)} {
-			f := newFixture(t, fixtureOptions{main: reply(200, completion(tc.usage)), limits: limits, editTenant: func(cfg *control.TenantConfig) {
+			f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(tc.usage)), limits: limits, editTenant: func(cfg *control.TenantConfig) {
 				for _, route := range cfg.Routes {
 					for i := range route.Targets {
 						route.Targets[i].Context = 8000
@@ -247,7 +247,7 @@ func TestImplausibleUsageIsReplacedByEstimateAndFlagged(t *testing.T) {
 
 func TestPromptTruncationByProviderIsReported(t *testing.T) {
 	for tokens, want := range map[int]string{4096: "prompt", 25_000: "", 0: ""} {
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(fmt.Sprintf(`{"prompt_tokens":%d,"completion_tokens":7}`, tokens)))})
+		f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(fmt.Sprintf(`{"prompt_tokens":%d,"completion_tokens":7}`, tokens)))})
 		resp := f.do(testRequest{body: strings.Replace(chatBody, "hi", strings.Repeat("some ", 20_000), 1)})
 		if header, log := resp.header.Get("X-Bulkhead-Changed"), f.newestLogRecord().Changed; resp.status != 200 || header != want || log != want {
 			t.Errorf("%d tokens: %d, the client was told %q, the log %q", tokens, resp.status, header, log)
@@ -255,15 +255,15 @@ func TestPromptTruncationByProviderIsReported(t *testing.T) {
 	}
 }
 
-// panickingAdapter panics when it handles a response, or already in Request if inRequest is set.
-type panickingAdapter struct{ inRequest bool }
+// panickingAdapter panics when it handles a response, or already in Request if panicsWhenBuildingRequest is set.
+type panickingAdapter struct{ panicsWhenBuildingRequest bool }
 
 func (*panickingAdapter) Info() provider.Info {
 	return provider.Info{Name: "buggy", Version: "1", Endpoints: []bulkhead.Endpoint{bulkhead.ChatCompletions}}
 }
 
 func (b *panickingAdapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
-	if b.inRequest {
+	if b.panicsWhenBuildingRequest {
 		panic("bug in Request")
 	}
 	return &provider.Request{Path: "/chat/completions", Body: c.Body}, nil
@@ -280,7 +280,7 @@ func (*panickingAdapter) Stream(context.Context, *provider.Call) (provider.Strea
 func TestPanicDuringRequestStillRecordsUsageAndFreesConcurrencySlot(t *testing.T) {
 	one := int64(1)
 	f := newFixture(t, fixtureOptions{
-		main: reply(200, completion(goodUsage)), limits: &manifest.Limits{Concurrency: &one},
+		main: providerReplying(200, chatCompletionJSON(validUsageJSON)), limits: &manifest.Limits{Concurrency: &one},
 		adapters: map[string]provider.Adapter{"openai": &panickingAdapter{}},
 	})
 	for i, body := range []string{chatBody, streamBody, chatBody} {
@@ -295,7 +295,7 @@ func TestPanicDuringRequestStillRecordsUsageAndFreesConcurrencySlot(t *testing.T
 	}
 }
 
-func TestModelListShowsOnlyTheKeysModelsAndIsFree(t *testing.T) {
+func TestModelListShowsOnlyModelsThatAPIKeyMayUseAndIsNotCharged(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
 	if resp := f.do(testRequest{endpoint: "models"}); resp.status != 200 || !strings.Contains(resp.body, `"fast"`) || !strings.Contains(resp.body, `"object":"list"`) {
 		t.Errorf("%d %s", resp.status, resp.body)
@@ -321,7 +321,7 @@ func TestModelListShowsOnlyTheKeysModelsAndIsFree(t *testing.T) {
 
 func TestRequestWithoutGatewayMetadataIsRejected(t *testing.T) {
 	f := newFixture(t, fixtureOptions{})
-	r := f.newHTTPRequest(t.Context(), testRequest{body: fallbackBody})
+	r := f.newHTTPRequest(t.Context(), testRequest{body: chatBodyWithFallback})
 	r.Header.Del(control.HeaderRequest)
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {

@@ -50,11 +50,11 @@ func (o *clientOutput) Write(b []byte) (int, error) {
 	if o.recorder != nil {
 		o.recorder.append(b)
 	}
-	return o.writeUnrecorded(b)
+	return o.writeWithoutRecording(b)
 }
 
-// writeUnrecorded is like Write, but leaves b out of the copy of the response that is kept for replay.
-func (o *clientOutput) writeUnrecorded(b []byte) (int, error) {
+// writeWithoutRecording is like Write, but leaves b out of the copy of the response that is kept for replay.
+func (o *clientOutput) writeWithoutRecording(b []byte) (int, error) {
 	if !o.hashIsFinal {
 		o.hash.Write(b)
 	}
@@ -107,7 +107,7 @@ func (req *request) setRateLimitHeaders() {
 		return
 	}
 	cfg := &req.caller.cfg
-	summary := cfg.Accountant.LimitSummary(req.scope())
+	summary := cfg.Accountant.LimitSummary(req.limitScope())
 	if summary.Requests.Max > 0 {
 		req.setLimitStatusHeaders("Requests", &summary.Requests)
 	}

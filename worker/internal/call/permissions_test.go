@@ -15,7 +15,7 @@ import (
 
 // Hosted tools, fallback models, service tiers and unknown fields are checked at every endpoint. A
 // removed field is reported to the client and in the log.
-func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
+func TestHostedToolsServiceTiersAndUnknownFieldsAreForwardedOnlyIfRouteAllowsThem(t *testing.T) {
 	const function = `{"type":"function","name":"f"}`
 	for _, tc := range []struct {
 		name, endpoint, fields string
@@ -73,10 +73,10 @@ func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
 		{"unknown field with an invalid name", "chat/completions", `"x y":"https://evil.example"`, nil, ``, "unknown"},
 		{"unknown field allowed", "responses", `"launch":{"url":1}`, map[string]string{"unknown_fields": "allow"}, `"launch":{"url":1}`, ""},
 		{"unknown field refused", "responses", `"launch":1`, map[string]string{"unknown_fields": "refuse"}, "-", "launch"},
-		{"many unknown fields", "chat/completions", manyFields(40), map[string]string{"unknown_fields": "strip"}, "-", "u32"},
+		{"many unknown fields", "chat/completions", unknownJSONFields(40), map[string]string{"unknown_fields": "strip"}, "-", "u32"},
 	} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), editTenant: withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = tc.said })})
+		f := newFixture(t, fixtureOptions{main: calls.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editTenant: withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = tc.said })})
 		text := map[string]string{"responses": `"input":"hi"`, "chat/completions": `"messages":[]`, "messages": `"messages":[]`}[tc.endpoint]
 		resp := f.do(testRequest{endpoint: tc.endpoint, body: `{"model":"solo",` + text + `,` + tc.fields + `}`})
 		if tc.want == "-" {
@@ -116,8 +116,8 @@ func TestProviderFeaturesNeedRoutePermission(t *testing.T) {
 	}
 }
 
-// manyFields returns n unknown fields named u0, u1 and so on.
-func manyFields(n int) string {
+// unknownJSONFields returns n unknown fields named u0, u1 and so on.
+func unknownJSONFields(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, `"u%d":1,`, i)
@@ -139,10 +139,10 @@ func TestMediaURLsAreNotSentToPrivateNetworkProvidersByDefault(t *testing.T) {
 		{"http://169.254.169.254/", manifest.Allow, false, 403},
 		{"data:image/png;base64,iVBORw0KGgoAAAANSUhEUgAA", manifest.Refuse, true, 200},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) {
 			cfg.Providers[0].Private = tc.private
 			if tc.said != "" {
-				withPermission(manifest.MediaURLs, tc.said)(cfg)
+				withRoutePermission(manifest.MediaURLs, tc.said)(cfg)
 			}
 		}})
 		if resp := f.do(testRequest{body: strings.Replace(body, "URL", tc.url, 1)}); resp.status != tc.status {
@@ -151,7 +151,7 @@ func TestMediaURLsAreNotSentToPrivateNetworkProvidersByDefault(t *testing.T) {
 	}
 }
 
-func TestRouteParametersFillMissingFields(t *testing.T) {
+func TestRouteDefaultsAreAddedForParametersThatClientOmitted(t *testing.T) {
 	set := withRouteChange(func(_ string, r *manifest.Route) {
 		r.Parameters = map[string]string{"reasoning_effort": "high", "temperature": "0.2", "max_tokens": "7", "tools": `[{"type":"web_search"}]`}
 	})
@@ -162,7 +162,7 @@ func TestRouteParametersFillMissingFields(t *testing.T) {
 		{"embeddings", `{"model":"solo","input":"hi"}`, `{"input":"hi"}`},
 	} {
 		var calls requestRecorder
-		f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), editTenant: set})
+		f := newFixture(t, fixtureOptions{main: calls.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editTenant: set})
 		f.do(testRequest{endpoint: tc.endpoint, body: tc.body})
 		got, want := map[string]any{}, map[string]any{}
 		if calls.count() != 1 || json.Unmarshal([]byte(calls.bodies[0]), &got) != nil || json.Unmarshal([]byte(tc.want), &want) != nil {
@@ -176,8 +176,8 @@ func TestRouteParametersFillMissingFields(t *testing.T) {
 	}
 }
 
-func TestLogNamesTheLimitThatRefused(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), limits: tokensPerDay(10)})
+func TestRequestLogNamesTheLimitThatRejectedTheRequest(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), limits: tokensPerDay(10)})
 	resp := f.do(testRequest{body: chatBody})
 	if said := f.newestLogRecord().Limit; resp.status != 429 || !strings.Contains(said, `Daily token limit of 10 exceeded for tenant "acme"`) || !strings.Contains(resp.body, strconv.Quote(said)) {
 		t.Errorf("%d %s, the log says %q", resp.status, resp.body, said)
@@ -186,7 +186,7 @@ func TestLogNamesTheLimitThatRefused(t *testing.T) {
 
 func TestChangedFieldsHeaderListsOnlyChangesForProviderThatResponded(t *testing.T) {
 	good := streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)
-	for want, main := range map[string]http.HandlerFunc{"reasoning": good, "": reply(503, `{}`)} {
+	for want, main := range map[string]http.HandlerFunc{"reasoning": good, "": providerReplying(503, `{}`)} {
 		f := newFixture(t, fixtureOptions{main: main, spare: good, editTenant: func(cfg *control.TenantConfig) {
 			cfg.Providers[0].Options = map[string]string{"responses": "off"}
 			cfg.Providers[1].Options = map[string]string{"responses": "off", "effort": "on"}

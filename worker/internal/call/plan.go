@@ -30,7 +30,7 @@ const (
 // each time the request reaches the head of the queue, because token estimates improve with every response.
 func (req *request) buildReservationPlan(targets []*target) accounting.Plan {
 	summary := &req.body.summary
-	reservation := limits.Request{Scope: req.scope(), Now: time.Now(), Choices: summary.Outputs(), Priced: true}
+	reservation := limits.Request{Scope: req.limitScope(), Now: time.Now(), Choices: summary.Outputs(), Priced: true}
 	if !req.endpointSpec.Free {
 		for _, t := range targets {
 			req.raiseReservationToCoverTarget(&reservation, t)
@@ -47,7 +47,7 @@ func (req *request) raiseReservationToCoverTarget(r *limits.Request, t *target) 
 	summary := &req.body.summary
 	units := req.usageForUnits(t, req.maxNonTokenUnits())
 
-	maxInput, likelyInput := req.caller.estimator.Bound(t.prompt, r.Now)
+	maxInput, likelyInput := req.caller.tokenEstimator.Bound(t.prompt, r.Now)
 	if t.upstreamRequest != nil && t.upstreamRequest.InputBound > 0 {
 		maxInput, likelyInput = t.upstreamRequest.InputBound, t.upstreamRequest.InputBound
 	}

@@ -86,7 +86,7 @@ func TestPolicyViolationIsRefusedBeforeAnyQuotaIsReserved(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var asked requestRecorder
 			limit := &manifest.Limits{RequestsPerMinute: new(int64(100))}
-			f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), limits: limit, editTenant: tc.policy})
+			f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), limits: limit, editTenant: tc.policy})
 			before := f.accountant.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 			tc.ask.body = chatBody
 			resp := f.do(tc.ask)
@@ -128,7 +128,7 @@ func withPersonalTestKey(rules *manifest.Policy) func(*control.TenantConfig) {
 	}
 }
 
-func TestPolicyRefusalUsesAnthropicFormatForMessages(t *testing.T) {
+func TestPolicyErrorUsesAnthropicFormatOnMessagesEndpoint(t *testing.T) {
 	f := newFixture(t, fixtureOptions{editTenant: func(cfg *control.TenantConfig) {
 		cfg.Policies = []control.Policy{platformPolicy("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
 	}})
@@ -143,7 +143,7 @@ func TestPolicyRefusalUsesAnthropicFormatForMessages(t *testing.T) {
 	f.lastReceipt(1)
 }
 
-func TestModelListIsIntersectionOfPolicies(t *testing.T) {
+func TestModelListShowsOnlyModelsThatEveryPolicyAllows(t *testing.T) {
 	f := newFixture(t, fixtureOptions{editTenant: func(cfg *control.TenantConfig) {
 		cfg.Policies = []control.Policy{platformPolicy("a", manifest.Policy{Models: []string{"solo", "fast"}}), platformPolicy("b", manifest.Policy{Models: []string{"fast", "unpriced"}})}
 	}})
@@ -155,7 +155,7 @@ func TestModelListIsIntersectionOfPolicies(t *testing.T) {
 
 // A request must still carry the tags that a policy requires, even though they are not logged.
 func TestEnvironmentThatLogsOnlyUsageRecordsNoTagsOrClientAddress(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) {
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Log, e.RequiredTags = manifest.LogUsage, []string{"user"} })
 		cfg.Keys = append(cfg.Keys, control.Key{ID: "key_old", Project: "app", Env: "test", Account: "bot", Owner: "dev@acme.example", Revoked: true})
 	}})
@@ -163,12 +163,12 @@ func TestEnvironmentThatLogsOnlyUsageRecordsNoTagsOrClientAddress(t *testing.T) 
 		control.HeaderFeature: "search", control.HeaderUser: "ann", control.HeaderClient: "192.0.2.7", "X-Stainless-Retry-Count": "2",
 	}
 	f.do(testRequest{key: "key_test", body: chatBody, header: tags})
-	f.do(testRequest{key: "key_test", body: fallbackBody, header: tags}) // a model that the environment may not use
+	f.do(testRequest{key: "key_test", body: chatBodyWithFallback, header: tags}) // a model that the environment may not use
 	f.do(testRequest{key: "key_test", body: chatBody})
 	f.do(testRequest{key: "key_old", body: chatBody, header: tags})
 	f.waitForReceipts(4)
 	for i, want := range []string{"", "model_not_allowed", "missing_tag", "invalid_api_key"} {
-		if r := f.committed[i]; r.User != "" || r.Feature != "" || r.Code != want || r.Env != "test" {
+		if r := f.committedReceipts[i]; r.User != "" || r.Feature != "" || r.Code != want || r.Env != "test" {
 			t.Errorf("receipt %d: %q %q %s", i, r.User, r.Feature, describeReceipt(r))
 		}
 	}
@@ -189,9 +189,9 @@ func TestEnvironmentThatLogsOnlyUsageRecordsNoTagsOrClientAddress(t *testing.T) 
 	}
 }
 
-func TestLogListsFailedAttempts(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), spare: reply(200, completion(goodUsage))})
-	f.do(testRequest{body: fallbackBody})
+func TestRequestLogListsFailedProviderAttempts(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(500, `{}`), spare: providerReplying(200, chatCompletionJSON(validUsageJSON))})
+	f.do(testRequest{body: chatBodyWithFallback})
 	f.lastReceipt(1)
 	var r receipt.Record
 	err := f.accountant.Query(t.Context(), requestlog.Filter{Final: true}, func(raw []byte) error { return json.Unmarshal(raw, &r) })
@@ -202,7 +202,7 @@ func TestLogListsFailedAttempts(t *testing.T) {
 
 func TestEnvironmentsUnderOnePolicyShareItsLimitWithoutExceedingIt(t *testing.T) {
 	const maxTokens = 20
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) {
 		n := int64(maxTokens)
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Models = nil })
 		cfg.Projects["app"].Environments["sandbox"] = manifest.Environment{}
@@ -246,7 +246,7 @@ func TestEnvironmentsUnderOnePolicyShareItsLimitWithoutExceedingIt(t *testing.T)
 // Coding agents shorten their conversation when they get a context length error, so the refusal uses that code.
 func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 	var asked requestRecorder
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage))), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Policies = []control.Policy{platformPolicy("short", manifest.Policy{MaxPrompt: new(int64(100))})}
 	}})
 	body := func(words int) string {
@@ -266,8 +266,8 @@ func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 
 // Client addresses in the same network count as one. Keys of an environment that does not log client addresses are
 // not tracked.
-func TestKeyUsedFromSeveralNetworksIsReported(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
+func TestAPIKeyUsedFromSeveralIPNetworksIsReportedWithNetworkCount(t *testing.T) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) {
 		changeEnv(cfg, "test", func(e *manifest.Environment) { e.Log = manifest.LogUsage })
 	}})
 	from := func(key bulkhead.KeyID, client string) {

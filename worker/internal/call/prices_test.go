@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func TestPriceFollowsReportedTierAndPromptLength(t *testing.T) {
+func TestPriceDependsOnServiceTierReportedByProviderAndOnPromptLength(t *testing.T) {
 	t.Parallel()
 	const coin = bulkhead.Money(1_000_000)
 	price := func(line, tier string, above int64, factor bulkhead.Money) control.Price {
@@ -18,25 +18,27 @@ func TestPriceFollowsReportedTierAndPromptLength(t *testing.T) {
 			Rates: bulkhead.Rates{factor * coin, factor * coin, factor * coin, factor * coin, factor * coin},
 		}
 	}
-	plain := func(tier string) string { return `{"service_tier":` + tier + `,` + completion(goodUsage)[1:] }
+	plain := func(tier string) string {
+		return `{"service_tier":` + tier + `,` + chatCompletionJSON(validUsageJSON)[1:]
+	}
 	for _, tc := range []struct {
 		name, answer, book string
 		long               bool
 		factor             bulkhead.Money
 	}{
-		{"no tier", completion(goodUsage), "default@7#1", false, 1},
+		{"no tier", chatCompletionJSON(validUsageJSON), "default@7#1", false, 1},
 		{"the default tier", plain(`"default"`), "default@7#1", false, 1},
 		{"a more expensive tier", plain(`"priority"`), "default@7#2", false, 4},
 		{"a cheaper tier", plain(`"flex"`), "default@7#1", false, 1},
-		{"a long prompt", completion(`{"prompt_tokens":1001,"completion_tokens":2,"total_tokens":1003}`), "default@7#3", true, 2},
-		{"a long prompt from a cache", completion(`{"prompt_tokens":1001,"completion_tokens":2,"total_tokens":1003,"prompt_tokens_details":{"cached_tokens":900}}`), "default@7#3", true, 2},
-		{"a prompt at the edge", completion(`{"prompt_tokens":1000,"completion_tokens":2,"total_tokens":1002}`), "default@7#1", true, 1},
+		{"a long prompt", chatCompletionJSON(`{"prompt_tokens":1001,"completion_tokens":2,"total_tokens":1003}`), "default@7#3", true, 2},
+		{"a long prompt from a cache", chatCompletionJSON(`{"prompt_tokens":1001,"completion_tokens":2,"total_tokens":1003,"prompt_tokens_details":{"cached_tokens":900}}`), "default@7#3", true, 2},
+		{"a prompt at the edge", chatCompletionJSON(`{"prompt_tokens":1000,"completion_tokens":2,"total_tokens":1002}`), "default@7#1", true, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			budget := bulkhead.Money(1_000_000_000_000)
 			f := newFixture(t, fixtureOptions{
-				main:   reply(200, tc.answer),
+				main:   providerReplying(200, tc.answer),
 				limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}},
 				editTenant: func(cfg *control.TenantConfig) {
 					cfg.Prices.Entries = []control.Price{price("1", "", 0, 1), price("2", "priority", 0, 4), price("3", "", 1000, 2), price("4", "priority", 1000, 8)}
@@ -68,7 +70,7 @@ func TestBudgetIsReservedAtMostExpensiveServiceTierUnlessRequestExcludesIt(t *te
 	const coin = bulkhead.Money(1_000_000)
 	clamped := func(fields string) int64 {
 		budget := 200 * coin
-		f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}, editTenant: func(cfg *control.TenantConfig) {
+		f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}, editTenant: func(cfg *control.TenantConfig) {
 			cfg.Prices.Entries = []control.Price{
 				{Provider: "main", Model: "tiny", Rates: bulkhead.Rates{0, 0, 0, coin, coin}},
 				{Provider: "main", Model: "tiny", Tier: "priority", Rates: bulkhead.Rates{0, 0, 0, 4 * coin, 4 * coin}},

@@ -19,7 +19,7 @@ type responseObserver func(resp response, result *accounting.Result)
 // fails, a later stage responds, the response is raw media, or it is too large to record.
 func (req *request) observeResponse(observer responseObserver) {
 	if req.out.recorder == nil {
-		req.out.recorder = &responseRecorder{budget: &req.caller.recorderBudget}
+		req.out.recorder = &responseRecorder{budget: &req.caller.responseRecorderBudget}
 		req.onEnd(func(req *request) { req.out.recorder.discard() })
 	}
 	req.out.recorder.observers = append(req.out.recorder.observers, observer)
@@ -46,7 +46,7 @@ func (r *responseRecorder) append(part []byte) {
 	}
 	size := len(r.body) + len(part)
 	overBudget := r.budget.usedBytes.Add(int64(len(part))) > r.budget.limitBytes
-	if size > maxRecordedResponseBytes || (overBudget && size > alwaysGrantedBytes) {
+	if size > maxRecordedResponseBytes || (overBudget && size > unthrottledBytesPerRequest) {
 		r.budget.usedBytes.Add(-int64(len(part)))
 		r.discard()
 		return

@@ -34,7 +34,7 @@ func TestIDsOfProviderStoredContentAreNotSentToProvidersSharedWithOtherEnvironme
 	} {
 		t.Run(name, func(t *testing.T) {
 			var asked requestRecorder
-			f := newFixture(t, fixtureOptions{main: asked.wrap(reply(500, `{}`)), spare: asked.wrap(reply(500, `{}`)), editTenant: tc.policy})
+			f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(500, `{}`)), spare: asked.wrap(providerReplying(500, `{}`)), editTenant: tc.policy})
 			n := 0
 			for endpoint, field := range fields {
 				before := asked.count()

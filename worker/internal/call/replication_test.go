@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
 )
 
-func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
+func TestResponseIsWithheldUntilUsageRecordIsCopiedToAnotherNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the commit timeout of 5 s")
 	}
@@ -27,7 +27,7 @@ func TestResponseIsWithheldUntilReceiptIsReplicated(t *testing.T) {
 				// receipt is held up.
 				f.replica.PauseAcks()
 				if name == "plain" {
-					reply(200, completion(goodUsage))(w, r)
+					providerReplying(200, chatCompletionJSON(validUsageJSON))(w, r)
 					return
 				}
 				streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)(w, r)
@@ -67,8 +67,8 @@ func TestNodeWithExpiredLeaseCallsNoProviderAndChargesNothing(t *testing.T) {
 	}
 	t.Cleanup(func() { page.Close() }) // runs after the fixture's cleanups
 	var asked requestRecorder
-	s := newFixture(t, fixtureOptions{lease: page, main: asked.wrap(reply(200, completion(goodUsage))), spare: asked.wrap(reply(200, completion(goodUsage)))})
-	for _, body := range []string{fallbackBody, streamBody} {
+	s := newFixture(t, fixtureOptions{lease: page, main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), spare: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
+	for _, body := range []string{chatBodyWithFallback, streamBody} {
 		if resp := s.do(testRequest{body: body}); resp.status != 503 || resp.errorCode() != "lease_lost" {
 			t.Errorf("status %d, code %q", resp.status, resp.errorCode())
 		}

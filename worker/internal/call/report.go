@@ -11,9 +11,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// reportPartMaxBytes is the number of bytes that each part of a monitoring report (the metric samples, and
+// maxMetricsReportSectionBytes is the number of bytes that each part of a monitoring report (the metric samples, and
 // each kind of trace) may take, so that no part can crowd out the others.
-const reportPartMaxBytes = control.MaxReport / 5
+const maxMetricsReportSectionBytes = control.MaxReport / 5
 
 // TakeReport returns the metric samples and traces collected since the previous call. StatusChanged
 // signals when there are any.
@@ -22,21 +22,21 @@ func (c *Caller) TakeReport() control.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	report := r.pending
-	r.pending, r.sizes = control.Report{}, reportByteSizes{}
+	r.pending, r.sizes = control.Report{}, telemetryReportSizes{}
 	return report
 }
 
-// reporter collects the metric samples and traces for the next report to the supervisor. It is safe for
+// telemetryReporter collects the metric samples and traces for the next report to the supervisor. It is safe for
 // concurrent use.
-type reporter struct {
+type telemetryReporter struct {
 	mu      sync.Mutex
 	pending control.Report
-	sizes   reportByteSizes
+	sizes   telemetryReportSizes
 }
 
-// reportByteSizes holds the bytes used so far by each part of the pending report of metrics and traces.
-type reportByteSizes struct {
-	sampleBytes       int
+// telemetryReportSizes holds the bytes used so far by each part of the pending report of metrics and traces.
+type telemetryReportSizes struct {
+	metricSampleBytes int
 	sampledTraceBytes int // bytes used by traces of successful requests that were sampled
 	refusedTraceBytes int // bytes used by traces of requests that ended with a client error
 	failedTraceBytes  int // bytes used by traces of requests with a server error or a failover
@@ -44,7 +44,7 @@ type reportByteSizes struct {
 
 // add adds the metric samples of a request that has ended, and its trace if the request was sampled or had
 // an error.
-func (r *reporter) add(req *request) {
+func (r *telemetryReporter) add(req *request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -71,11 +71,11 @@ func (r *reporter) add(req *request) {
 // addTraceLocked adds the trace of req to the pending monitoring report. *partSize is the number of bytes that
 // traces of the same kind (sampled, refused or failed) already take. If there is no room for more of that kind, it
 // counts the trace as dropped.
-func (r *reporter) addTraceLocked(req *request, partSize *int) {
-	if *partSize < reportPartMaxBytes {
+func (r *telemetryReporter) addTraceLocked(req *request, partSize *int) {
+	if *partSize < maxMetricsReportSectionBytes {
 		encoded, _ := json.Marshal(req.buildTrace()) // cannot fail for strings and finite numbers
 		*partSize += len(encoded)
-		if *partSize < reportPartMaxBytes {
+		if *partSize < maxMetricsReportSectionBytes {
 			r.pending.Traces = append(r.pending.Traces, encoded)
 			return
 		}
@@ -87,8 +87,8 @@ func (r *reporter) addTraceLocked(req *request, partSize *int) {
 
 // addMetricSamplesLocked adds the metric samples of one attempt to call a provider. i is the index of that attempt
 // in req.timeline.phases.
-func (r *reporter) addMetricSamplesLocked(req *request, i int) {
-	if r.sizes.sampleBytes >= reportPartMaxBytes {
+func (r *telemetryReporter) addMetricSamplesLocked(req *request, i int) {
+	if r.sizes.metricSampleBytes >= maxMetricsReportSectionBytes {
 		return
 	}
 	if r.pending.Samples == nil {
@@ -99,19 +99,19 @@ func (r *reporter) addMetricSamplesLocked(req *request, i int) {
 	attempt := timeline.phases[i]
 	t, result := attempt.target, attempt.result
 	labels := []string{
-		operationName(req.in.Endpoint), otelProviderName(t.provider), t.spec.Provider, t.routing.Model, errorType(result.Code),
+		otelOperationName(req.in.Endpoint), otelProviderName(t.provider), t.spec.Provider, t.routing.Model, otelErrorType(result.Code),
 	}
 	series := strings.Join(labels, "\n")
 
 	samples, exists := r.pending.Samples[series]
 	if !exists {
-		r.sizes.sampleBytes += len(series)
+		r.sizes.metricSampleBytes += len(series)
 	}
 	sizeBefore := len(samples)
 
 	samples = appendMetricSample(samples, control.AttemptTime, (timeline.phases[i+1].offset - attempt.offset).Microseconds())
 	if i == timeline.lastAttemptIndex {
-		samples = appendMetricSample(samples, control.RequestTime, timeline.endMarker().offset.Microseconds())
+		samples = appendMetricSample(samples, control.RequestTime, timeline.finalPhase().offset.Microseconds())
 	}
 	if req.receipt.Stream && result.FirstByte > 0 {
 		samples = appendMetricSample(samples, control.FirstTokenTime, result.FirstByte.Microseconds())
@@ -122,7 +122,7 @@ func (r *reporter) addMetricSamplesLocked(req *request, i int) {
 	}
 
 	r.pending.Samples[series] = samples
-	r.sizes.sampleBytes += len(samples) - sizeBefore
+	r.sizes.metricSampleBytes += len(samples) - sizeBefore
 }
 
 // appendMetricSample appends one sample in the encoding of control.Report.Samples.

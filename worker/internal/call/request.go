@@ -41,12 +41,12 @@ type request struct {
 	idempotencyClaim   *idempotency.Record // set by replayIdempotent; nil without an idempotency key
 	route              policy.Route        // set by resolveRoute
 	strippedFieldNames []string            // set by filterFields: names of removed fields and tools
-	// masking holds the placeholders of sensitive values; set by maskSensitiveValues. It is nil if no policy masks
+	// maskingSession holds the placeholders of sensitive values; set by maskSensitiveValues. It is nil if no policy masks
 	// values or marks responses as AI-generated.
-	masking       *pii.Session
-	checkDuration time.Duration     // set by sendModerationCheck: time spent on external checks, including queueing
-	targets       []*target         // set by selectTargets; sorted by orderTargets
-	selection     routing.Selection // load balancing and circuit breaker state; set by orderTargets
+	maskingSession     *pii.Session
+	moderationDuration time.Duration     // set by sendModerationCheck: time spent on external checks, including queueing
+	targets            []*target         // set by selectTargets; sorted by orderTargets
+	routingSelection   routing.Selection // load balancing and circuit breaker state; set by orderTargets
 
 	// The output: the response to the client, and the records of the request.
 	out        clientOutput
@@ -55,7 +55,7 @@ type request struct {
 	transcript guardrail.Transcript
 	timeline   timeline
 
-	memory   memoryShare
+	memory   requestMemory
 	cleanups []func(*request) // run in reverse order when the request ends; see onEnd
 }
 
@@ -93,7 +93,7 @@ func (c *Caller) newRequest(ctx context.Context, in Request, w ResponseWriter) *
 			Trace: control.ParseTraceContext(in.TraceParent).Trace,
 		},
 		timeline: newTimeline(arrival),
-		memory:   memoryShare{pool: &c.memory},
+		memory:   requestMemory{pool: &c.memory},
 		cleanups: make([]func(*request), 0, 2),
 	}
 	if in.Meta.Client.IsValid() {
@@ -112,9 +112,9 @@ func (req *request) finish() {
 	}
 }
 
-// scope returns the project, environment, service account and key whose limits apply to the request. The
+// limitScope returns the project, environment, service account and key whose limits apply to the request. The
 // authenticate stage must have run.
-func (req *request) scope() limits.Scope {
+func (req *request) limitScope() limits.Scope {
 	key := req.key
 	return limits.Scope{Project: key.Project, Env: key.Env, Account: key.Account, Key: key.ID}
 }

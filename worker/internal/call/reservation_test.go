@@ -43,7 +43,7 @@ func TestChargeForEstimatedPromptTokensDoesNotDependOnLimits(t *testing.T) {
 						<-r.Context().Done()
 						return
 					}
-					reply(200, completion(""))(w, r)
+					providerReplying(200, chatCompletionJSON(""))(w, r)
 				}})
 				if c.endpoint != "responses" {
 					a := s.do(testRequest{endpoint: c.endpoint, body: body})
@@ -75,7 +75,7 @@ func TestLongPromptIsAdmittedIfItsEstimateFitsTheLimit(t *testing.T) {
 	body := `{"model":"solo","max_tokens":100,"messages":[{"role":"user","content":"` + strings.Repeat("It was a dark and stormy night; ", 250_000/32) + `"}]}`
 	report := `{"prompt_tokens":62000,"completion_tokens":7,"total_tokens":62007}`
 	for limit, calls := range map[int64]int{70_000: 1, 190_000: 3, 60_000: 0} {
-		f := newFixture(t, fixtureOptions{limits: tokensPerMinute(limit), main: reply(200, completion(report))})
+		f := newFixture(t, fixtureOptions{limits: tokensPerMinute(limit), main: providerReplying(200, chatCompletionJSON(report))})
 		for i := range calls + 1 {
 			resp := f.do(testRequest{body: strings.Replace(body, "It", strconv.Itoa(i), 1)})
 			fits := i < calls
@@ -88,7 +88,7 @@ func TestLongPromptIsAdmittedIfItsEstimateFitsTheLimit(t *testing.T) {
 
 func TestHighTokenLimitDoesNotAddMaxTokensField(t *testing.T) {
 	var asked requestRecorder
-	f := newFixture(t, fixtureOptions{limits: tokensPerDay(5_000_000), main: asked.wrap(reply(200, completion(goodUsage)))})
+	f := newFixture(t, fixtureOptions{limits: tokensPerDay(5_000_000), main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
 	for i, extra := range []string{``, `,"min_tokens":5000`, `,"thinking":{"type":"enabled","budget_tokens":8000}`, `,"reasoning_effort":"high"`, `,"max_tokens":32000`} {
 		body := `{"model":"solo","messages":[]` + extra + `}`
 		if resp := f.do(testRequest{body: body}); resp.status != 200 || resp.header.Get("X-Bulkhead-Clamped") != "" || asked.bodies[i] != strings.Replace(body, "solo", "tiny", 1) {
@@ -100,21 +100,21 @@ func TestHighTokenLimitDoesNotAddMaxTokensField(t *testing.T) {
 
 // Providers bill unused tokens of OpenAI's "prediction" field as output, so text in that field needs a larger
 // budget than the same text in a message.
-func TestPredictionFieldCountsAsOutputTokens(t *testing.T) {
+func TestPredictedOutputTextIsReservedFromBudgetAsOutputTokens(t *testing.T) {
 	text := strings.Repeat("word ", 2400) // 3000 tokens, priced at 1 each as input and 2 as output
 	money := bulkhead.Money(4500)
 	for body, status := range map[string]int{
 		`{"model":"solo","max_tokens":5,"messages":[{"role":"user","content":"` + text + `"}]}`:                  200,
 		`{"model":"solo","max_tokens":5,"messages":[],"prediction":{"type":"content","content":"` + text + `"}}`: 429,
 	} {
-		f := newFixture(t, fixtureOptions{limits: &manifest.Limits{Daily: &manifest.Window{Cost: &money}}, main: reply(200, completion(goodUsage))})
+		f := newFixture(t, fixtureOptions{limits: &manifest.Limits{Daily: &manifest.Window{Cost: &money}}, main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
 		if resp := f.do(testRequest{body: body}); resp.status != status {
 			t.Errorf("%.60s: %d %s", body, resp.status, resp.body)
 		}
 	}
 }
 
-func TestStreamWithoutMaxTokensRunsUntilTheLimit(t *testing.T) {
+func TestStreamWithoutMaxTokensRunsUntilTenantsTokenLimitIsReached(t *testing.T) {
 	list := []string{strings.Repeat(textEvent("word"), 6000), finishEvent}
 	list = append(list, strings.Replace(usageEvent, `"completion_tokens":7,"total_tokens":12`, `"completion_tokens":6000`, 1), doneEvent)
 	for limit, whole := range map[int64]bool{50_000: true, 6900: true, 5500: false} {
@@ -134,10 +134,10 @@ func TestRequestIsResentIfProviderRejectsInjectedMaxTokens(t *testing.T) {
 		var asked requestRecorder
 		f := newFixture(t, fixtureOptions{limits: tokensPerDay(35_000), main: asked.wrap(func(w http.ResponseWriter, r *http.Request) {
 			if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "max_tokens") {
-				reply(status, `{"error":{"message":"max_tokens is too large","type":"invalid_request_error","code":400}}`)(w, r)
+				providerReplying(status, `{"error":{"message":"max_tokens is too large","type":"invalid_request_error","code":400}}`)(w, r)
 				return
 			}
-			reply(200, completion(goodUsage))(w, r)
+			providerReplying(200, chatCompletionJSON(validUsageJSON))(w, r)
 		})})
 		resp := f.do(testRequest{body: withLongPrompt(`{"model":"solo","messages":[{"role":"user","content":"hi"}]}`, 100_000)})
 		if r := f.lastReceipt(1); resp.status != 200 || asked.count() != 2 || r.Usage.Total() != 12 || r.Clamped != 0 {
@@ -151,7 +151,7 @@ func TestRequestIsResentIfProviderRejectsInjectedMaxTokens(t *testing.T) {
 
 // Whichever output limit fields the client sends, none that reaches the provider exceeds the remaining
 // tokens, and at least one is a standard field of the endpoint.
-func TestNoOutputLimitFieldExceedsTheTokenLimit(t *testing.T) {
+func TestNoMaxTokensFieldSentToProviderExceedsTenantsRemainingTokens(t *testing.T) {
 	const limit = 3000
 	spellings := []string{
 		"max_tokens", "max_completion_tokens", "max_output_tokens", "n_predict", "num_predict", "max_new_tokens",
@@ -164,13 +164,13 @@ func TestNoOutputLimitFieldExceedsTheTokenLimit(t *testing.T) {
 		t.Run(endpoint, func(t *testing.T) {
 			t.Parallel()
 			var asked requestRecorder
-			f := newFixture(t, fixtureOptions{limits: tokensPerDay(limit), main: asked.wrap(reply(400, `{}`))})
+			f := newFixture(t, fixtureOptions{limits: tokensPerDay(limit), main: asked.wrap(providerReplying(400, `{}`))})
 			random := rand.New(rand.NewPCG(1, 2))
-			for i := range shortOrFull(40, 150) {
+			for i := range countForTestMode(40, 150) {
 				request, stream := map[string]any{"model": "solo"}, random.IntN(2) == 0
 				request["stream"] = stream
 				for range random.IntN(5) {
-					setPath(request, spellings[random.IntN(len(spellings))], values[random.IntN(len(values))])
+					setJSONPath(request, spellings[random.IntN(len(spellings))], values[random.IntN(len(values))])
 				}
 				body, err := json.Marshal(request)
 				if err != nil {
@@ -190,7 +190,7 @@ func TestNoOutputLimitFieldExceedsTheTokenLimit(t *testing.T) {
 					if err := json.Unmarshal([]byte(sent), &got); err != nil {
 						t.Fatal(err)
 					}
-					if high := highestNumber(got); high > limit {
+					if high := highestNumberInJSON(got); high > limit {
 						t.Errorf("request %d, %s: the provider received a request for %s", i, body, sent)
 					}
 				}
@@ -206,8 +206,8 @@ func TestNoOutputLimitFieldExceedsTheTokenLimit(t *testing.T) {
 	}
 }
 
-// setPath sets the value at a dotted path of one or two field names.
-func setPath(object map[string]any, path string, value int) {
+// setJSONPath sets the value at a dotted path of one or two field names.
+func setJSONPath(object map[string]any, path string, value int) {
 	outer, inner, nested := strings.Cut(path, ".")
 	if !nested {
 		object[outer] = value
@@ -219,14 +219,14 @@ func setPath(object map[string]any, path string, value int) {
 	object[outer].(map[string]any)[inner] = value
 }
 
-// highestNumber returns the highest number in a JSON value.
-func highestNumber(v any) (n float64) {
+// highestNumberInJSON returns the highest number in a JSON value.
+func highestNumberInJSON(v any) (n float64) {
 	switch v := v.(type) {
 	case float64:
 		return v
 	case map[string]any:
 		for _, inner := range v {
-			n = max(n, highestNumber(inner))
+			n = max(n, highestNumberInJSON(inner))
 		}
 	case string, bool, nil:
 	default:
@@ -240,10 +240,10 @@ func highestNumber(v any) (n float64) {
 func TestProviderSpecificOutputLimitsAreCappedAtMaxTokens(t *testing.T) {
 	for _, other := range []string{`"n_predict":400000`, `"n_predict":-1`, `"options":{"num_predict":9000}`} {
 		var asked requestRecorder
-		f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: asked.wrap(reply(200, completion(goodUsage)))})
+		f := newFixture(t, fixtureOptions{limits: tokensPerDay(100_000), main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
 		resp := f.do(testRequest{body: `{"model":"solo","max_tokens":5,` + other + `}`})
 		var got map[string]any
-		if resp.status != 200 || json.Unmarshal([]byte(asked.bodies[0]), &got) != nil || highestNumber(got) != 5 || strings.Contains(asked.bodies[0], "-1") {
+		if resp.status != 200 || json.Unmarshal([]byte(asked.bodies[0]), &got) != nil || highestNumberInJSON(got) != 5 || strings.Contains(asked.bodies[0], "-1") {
 			t.Errorf("%s: %d, the provider got %s", other, resp.status, asked.bodies)
 		}
 	}

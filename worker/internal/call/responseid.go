@@ -52,15 +52,15 @@ type storedResponse struct {
 	conversationTokens int64
 }
 
-// associatedData returns the AEAD associated data that binds an encrypted response ID to the project and
+// responseIDAssociatedData returns the AEAD associated data that binds an encrypted response ID to the project and
 // environment of the API key.
-func associatedData(key *control.Key) []byte { return []byte(key.Project + "\x00" + key.Env) }
+func responseIDAssociatedData(key *control.Key) []byte { return []byte(key.Project + "\x00" + key.Env) }
 
 // encode encrypts r into the response ID that clients see, which is valid only in key's environment.
 func (c *ResponseIDCodec) encode(r storedResponse, key *control.Key) string {
 	plaintext := binary.AppendUvarint(nil, uint64(r.conversationTokens))
 	plaintext = append(plaintext, r.provider+"\x00"+r.model+"\x00"+r.upstreamID...)
-	return responseIDPrefix + base64.RawURLEncoding.EncodeToString(c.aead.Seal(nil, nil, plaintext, associatedData(key)))
+	return responseIDPrefix + base64.RawURLEncoding.EncodeToString(c.aead.Seal(nil, nil, plaintext, responseIDAssociatedData(key)))
 }
 
 // decode reverses encode. It returns nil unless id was created for the project and environment of key.
@@ -69,7 +69,7 @@ func (c *ResponseIDCodec) decode(id string, key *control.Key) *storedResponse {
 	if err != nil {
 		return nil
 	}
-	plaintext, err := c.aead.Open(nil, nil, ciphertext, associatedData(key))
+	plaintext, err := c.aead.Open(nil, nil, ciphertext, responseIDAssociatedData(key))
 	if err != nil {
 		return nil
 	}
@@ -80,18 +80,18 @@ func (c *ResponseIDCodec) decode(id string, key *control.Key) *storedResponse {
 	return &storedResponse{provider: parts[0], model: parts[1], upstreamID: parts[2], conversationTokens: int64(tokens)}
 }
 
-// idMapping pairs the provider's ID of a response with the client's. Both are quoted JSON strings.
-type idMapping struct{ upstream, client string }
+// responseIDMapping pairs the provider's ID of a response with the client's. Both are quoted JSON strings.
+type responseIDMapping struct{ upstream, client string }
 
-// idMappings translates the response IDs in a provider's response for the client.
-type idMappings []idMapping
+// responseIDMappings translates the response IDs in a provider's response for the client.
+type responseIDMappings []responseIDMapping
 
-func (m idMappings) contains(upstream string) bool {
-	return slices.ContainsFunc(m, func(id idMapping) bool { return id.upstream == upstream })
+func (m responseIDMappings) contains(upstream string) bool {
+	return slices.ContainsFunc(m, func(id responseIDMapping) bool { return id.upstream == upstream })
 }
 
 // apply returns data with the client's IDs in place of the provider's.
-func (m idMappings) apply(data []byte) []byte {
+func (m responseIDMappings) apply(data []byte) []byte {
 	for _, id := range m {
 		if upstream := []byte(id.upstream); bytes.Contains(data, upstream) { // ReplaceAll would copy data anyway
 			data = bytes.ReplaceAll(data, upstream, []byte(id.client))

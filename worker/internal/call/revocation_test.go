@@ -146,7 +146,7 @@ func TestQueuedRequestOfRevokedKeyIsNotAdmitted(t *testing.T) {
 // The gateway can lose a connection and resend a request before the worker notices the loss.
 func TestGatewayResendOfRunningRequestIsNotExecuted(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
 	body, rest := io.Pipe()
 	first := f.newHTTPRequest(t.Context(), testRequest{})
 	first.Body, first.ContentLength = body, -1
@@ -167,7 +167,7 @@ func TestGatewayResendOfRunningRequestIsNotExecuted(t *testing.T) {
 		t.Fatal(err)
 	}
 	meta.Retried = true
-	if resp := f.doAs(meta, testRequest{body: chatBody}); resp.status != 502 || resp.errorCode() != "upstream_outcome_unknown" {
+	if resp := f.doWithMetadata(meta, testRequest{body: chatBody}); resp.status != 502 || resp.errorCode() != "upstream_outcome_unknown" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	io.WriteString(rest, chatBody)
@@ -182,7 +182,7 @@ func TestGatewayResendOfRunningRequestIsNotExecuted(t *testing.T) {
 
 func TestKeyRevokedWhileRequestIsBeingJournaledPreventsProviderCall(t *testing.T) {
 	var asked requestRecorder
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, completion(goodUsage)))})
+	f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
 	stalled, release := f.disk.StallSyncs()
 	defer release()
 	got := make(chan testResponse)

@@ -31,8 +31,8 @@ func withRouteChange(change func(name string, r *manifest.Route)) func(cfg *cont
 	}
 }
 
-// withPermission sets, on every route, whether the provider feature named what is allowed, stripped or refused.
-func withPermission(what, permission string) func(cfg *control.TenantConfig) {
+// withRoutePermission sets, on every route, whether the provider feature named what is allowed, stripped or refused.
+func withRoutePermission(what, permission string) func(cfg *control.TenantConfig) {
 	return withRouteChange(func(_ string, r *manifest.Route) { r.Permissions = map[string]string{what: permission} })
 }
 
@@ -46,7 +46,7 @@ func (f *fixture) newestLogRecord() (r receipt.Record) {
 }
 
 func TestFallbackAfterPossiblyChargedAttemptNeedsBudgetForBothAttempts(t *testing.T) {
-	good := reply(200, completion(goodUsage))
+	good := providerReplying(200, chatCompletionJSON(validUsageJSON))
 	for name, main := range map[string]http.HandlerFunc{"silent": neverRespond, "dropped": closeWithoutResponse, "cut": truncatedResponse, "cut before the text": abortedStream(": comment\n\n", textEvent(""))} {
 		for _, stream := range []bool{false, true} {
 			for _, budget := range []int64{0, 900, 1 << 20} { // the first attempt reserves about 600 tokens
@@ -58,9 +58,9 @@ func TestFallbackAfterPossiblyChargedAttemptNeedsBudgetForBothAttempts(t *testin
 						opts.limits = tokensPerDay(budget)
 					}
 					f := newFixture(t, opts)
-					body := fallbackBody
+					body := chatBodyWithFallback
 					if stream {
-						body = strings.Replace(fallbackBody, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)
+						body = strings.Replace(chatBodyWithFallback, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)
 					}
 					resp := f.do(testRequest{body: body})
 					all := f.waitForReceipts(1)
@@ -93,7 +93,7 @@ func TestFallbackAfterPossiblyChargedAttemptNeedsBudgetForBothAttempts(t *testin
 
 // A response that has started is never handed to another target.
 func TestLatencyLimitCancelsRequestOrFallsBackToFastTarget(t *testing.T) {
-	good := reply(200, completion(goodUsage))
+	good := providerReplying(200, chatCompletionJSON(validUsageJSON))
 	begun := func(w http.ResponseWriter, r *http.Request) { streamEvents(textEvent("a"))(w, r); <-r.Context().Done() }
 	latency := func(r *manifest.Route) { r.MaxLatency = "600ms" }
 	for _, tc := range []struct {
@@ -114,7 +114,7 @@ func TestLatencyLimitCancelsRequestOrFallsBackToFastTarget(t *testing.T) {
 		{"late first event, with a fast target", neverRespond, true, true, func(r *manifest.Route) { r.MaxTTFT = "600ms" }, manifest.Policy{}, 200, ""},
 		{"late end of a stream", begun, true, true, latency, manifest.Policy{}, 200, "latency_exceeded"},
 		{"only the first event has an objective", begun, true, true, func(r *manifest.Route) { r.MaxTTFT = "300ms" }, manifest.Policy{}, 200, "upstream_timeout"},
-		{"failed in time", reply(500, `{}`), false, false, func(r *manifest.Route) { r.MaxLatency = "20s" }, manifest.Policy{}, 200, ""},
+		{"failed in time", providerReplying(500, `{}`), false, false, func(r *manifest.Route) { r.MaxLatency = "20s" }, manifest.Policy{}, 200, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if testing.Short() && tc.code == "upstream_timeout" {
@@ -129,9 +129,9 @@ func TestLatencyLimitCancelsRequestOrFallsBackToFastTarget(t *testing.T) {
 				r.Targets[1].Fast = tc.fast
 				cfg.Routes["fast"] = r
 			}})
-			body := fallbackBody
+			body := chatBodyWithFallback
 			if tc.stream {
-				body = strings.Replace(fallbackBody, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)
+				body = strings.Replace(chatBodyWithFallback, `"max_tokens"`, `"stream":true,"max_tokens"`, 1)
 			}
 			resp := f.do(testRequest{body: body})
 			if resp.status != tc.status || resp.errorCode() != tc.code {
@@ -159,14 +159,14 @@ func TestRetriesOfLastFallbackAreLimitedToOnePerTenSuccesses(t *testing.T) {
 		refusal       http.HandlerFunc
 		retries       int
 	}{
-		{chatBody, "", reply(503, `{}`), good / 10},
-		{chatBody, "1h", reply(503, `{}`), 0},               // a retry could exceed the route's latency limit
-		{long, "", reply(200, `{"error":{"code":503}}`), 0}, // a large body is freed, so it cannot be resent
+		{chatBody, "", providerReplying(503, `{}`), good / 10},
+		{chatBody, "1h", providerReplying(503, `{}`), 0},               // a retry could exceed the route's latency limit
+		{long, "", providerReplying(200, `{"error":{"code":503}}`), 0}, // a large body is freed, so it cannot be resent
 	} {
 		var calls requestRecorder
 		f := newFixture(t, fixtureOptions{main: calls.wrap(func(w http.ResponseWriter, r *http.Request) {
 			if calls.count() <= good {
-				reply(200, completion(goodUsage))(w, r)
+				providerReplying(200, chatCompletionJSON(validUsageJSON))(w, r)
 				return
 			}
 			tc.refusal(w, r)
@@ -194,8 +194,8 @@ func TestRetriesOfLastFallbackAreLimitedToOnePerTenSuccesses(t *testing.T) {
 func TestRequestGoesToFirstModelWithRequiredContextWindowAndFeatures(t *testing.T) {
 	const image = `{"model":"fast","messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://example.com/a.png"}}]}]}`
 	const tools = `{"model":"fast","messages":[],"tools":[{"type":"function","function":{"name":"f"}}]}`
-	long := strings.Replace(fallbackBody, "hi", strings.Repeat("word ", 10_000), 1)
-	overflow := reply(400, `{"error":{"code":"context_length_exceeded"}}`)
+	long := strings.Replace(chatBodyWithFallback, "hi", strings.Repeat("word ", 10_000), 1)
+	overflow := providerReplying(400, `{"error":{"code":"context_length_exceeded"}}`)
 	for _, tc := range []struct {
 		name, body string
 		main       http.HandlerFunc
@@ -203,15 +203,15 @@ func TestRequestGoesToFirstModelWithRequiredContextWindowAndFeatures(t *testing.
 		larger     int64  // context window of the second target
 		want       string // provider that serves the request
 	}{
-		{"text", fallbackBody, nil, manifest.Target{Unsupported: []string{"vision", "tools"}, Context: 8000}, 0, "main"},
+		{"text", chatBodyWithFallback, nil, manifest.Target{Unsupported: []string{"vision", "tools"}, Context: 8000}, 0, "main"},
 		{"image", image, nil, manifest.Target{Unsupported: []string{"vision"}}, 0, "spare"},
 		{"tools", tools, nil, manifest.Target{Unsupported: []string{"tools"}}, 0, "spare"},
 		{"long", long, nil, manifest.Target{Context: 8000}, 0, "spare"},
 		{"too long for all", long, nil, manifest.Target{Context: 8000}, 4000, "main"},
-		{"longer than it seems", fallbackBody, overflow, manifest.Target{Context: 8000}, 16_000, "spare"},
-		{"longer than it seems for all", fallbackBody, overflow, manifest.Target{Context: 8000}, 8000, ""},
+		{"longer than it seems", chatBodyWithFallback, overflow, manifest.Target{Context: 8000}, 16_000, "spare"},
+		{"longer than it seems for all", chatBodyWithFallback, overflow, manifest.Target{Context: 8000}, 8000, ""},
 	} {
-		good := reply(200, completion(goodUsage))
+		good := providerReplying(200, chatCompletionJSON(validUsageJSON))
 		main := tc.main
 		if main == nil {
 			main = good
@@ -235,7 +235,7 @@ func TestRequestGoesToFirstModelWithRequiredContextWindowAndFeatures(t *testing.
 // The receipt names the route pattern, because clients could invent any number of model names.
 func TestWildcardRouteForwardsMatchedModelName(t *testing.T) {
 	var calls requestRecorder
-	f := newFixture(t, fixtureOptions{main: calls.wrap(reply(200, completion(goodUsage))), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: calls.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON))), editTenant: func(cfg *control.TenantConfig) {
 		cfg.Routes["vendor/*"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "*"}}}
 	}})
 	resp := f.do(testRequest{body: strings.Replace(chatBody, "solo", "vendor/large v2", 1)})
@@ -258,7 +258,7 @@ func TestWildcardModelNameCannotEscapeProviderPath(t *testing.T) {
 				cfg.Routes["v/*"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "*"}}}
 			}, main: func(w http.ResponseWriter, r *http.Request) {
 				lines = append(lines, r.RequestURI)
-				reply(500, "")(w, r)
+				providerReplying(500, "")(w, r)
 			}})
 			got := f.do(testRequest{body: strings.Replace(chatBody, "solo", "v/"+model, 1)})
 			for _, line := range lines {

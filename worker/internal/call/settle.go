@@ -13,13 +13,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// settleTimeout limits how long it may take to settle a request, that is, to record its final usage durably.
-const settleTimeout = 10 * time.Second
+// usageRecordingTimeout limits how long it may take to settle a request, that is, to record its final usage durably.
+const usageRecordingTimeout = 10 * time.Second
 
-// settleContext returns a context for recording a request's final usage, which does not end when the client
+// usageRecordingContext returns a context for recording a request's final usage, which does not end when the client
 // disconnects.
-func settleContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.Background(), settleTimeout)
+func usageRecordingContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.Background(), usageRecordingTimeout)
 }
 
 // settleSuccess durably records the final usage of a request that t has served. The caller must send last, the
@@ -56,7 +56,7 @@ func (d *dispatcher) settleSuccess(t *target, firstByte time.Duration, usage *me
 
 // failRequest records the final usage of a request whose last attempt at t ended with f, and sends the error to
 // the client. It returns f, whose error it replaces if the failure could not be recorded.
-func (d *dispatcher) failRequest(t *target, f *failure) *failure {
+func (d *dispatcher) failRequest(t *target, f *attemptFailure) *attemptFailure {
 	req := d.req
 	result := f.result()
 	if f.outcome == bulkhead.Canceled {
@@ -124,9 +124,9 @@ func (d *dispatcher) settleFailure(t *target, result accounting.Result, usage *m
 // settle writes the request's last usage receipt, which describes the attempt at t, to the journal. usage is nil
 // if it is unknown.
 func (d *dispatcher) settle(t *target, result accounting.Result, usage *meteredUsage) (*accounting.Settlement, error) {
-	ctx, cancel := settleContext()
+	ctx, cancel := usageRecordingContext()
 	defer cancel()
-	settlement, err := d.admission.Settle(ctx, d.completeResult(t, result, usage))
+	settlement, err := d.admission.Settle(ctx, d.addAttemptDetailsToResult(t, result, usage))
 
 	req := d.req
 	req.receipt.Code, req.receipt.Status = string(result.Code), result.Status
@@ -137,13 +137,13 @@ func (d *dispatcher) settle(t *target, result accounting.Result, usage *meteredU
 	return settlement, err
 }
 
-// completeResult adds the usage and the properties of the attempt at t to result, and ends the
+// addAttemptDetailsToResult adds the usage and the properties of the attempt at t to result, and ends the
 // attempt in the timeline.
-func (d *dispatcher) completeResult(t *target, result accounting.Result, usage *meteredUsage) accounting.Result {
+func (d *dispatcher) addAttemptDetailsToResult(t *target, result accounting.Result, usage *meteredUsage) accounting.Result {
 	result.Clamped = t.call.MaxOutput
 	result.Changed = t.changedFields
 	result.Tier = t.reportedTier
-	result.Masked = d.req.masking.Counts()
+	result.Masked = d.req.maskingSession.Counts()
 	if usage != nil {
 		result.Usage = &usage.counts
 		result.Estimated = usage.estimated

@@ -23,9 +23,9 @@ const (
 	// defaultInitialBufferBytes is the first buffer size for a body of unknown length.
 	defaultInitialBufferBytes = 4 << 10
 
-	// maxKeptFieldBytes is the size in bytes of the largest top-level JSON value that is kept when a request
+	// maxFieldBytesInShrunkBody is the size in bytes of the largest top-level JSON value that is kept when a request
 	// body is shrunk to free memory.
-	maxKeptFieldBytes = 1 << 10
+	maxFieldBytesInShrunkBody = 1 << 10
 )
 
 var errMemoryExhausted = &bulkhead.Error{
@@ -119,7 +119,7 @@ func (req *request) parseBody(data []byte) (err error) {
 	sum := sha256.Sum256(data)
 	req.receipt.RequestHash = receipt.BodyHash(req.receipt.Salt, sum[:])
 
-	body := requestBody{data: data, hash: req.caller.estimator.HashBody(data)}
+	body := requestBody{data: data, hash: req.caller.tokenEstimator.HashBody(data)}
 	if req.hasFormBody() {
 		body.formContentType = req.in.ContentType
 		body.summary, err = scan.Form(data, body.formContentType, req.in.Endpoint)
@@ -177,13 +177,13 @@ func (req *request) rescanBody() error {
 	}
 
 	body.summary = summary
-	body.hash = req.caller.estimator.HashBody(body.data)
+	body.hash = req.caller.tokenEstimator.HashBody(body.data)
 	body.summaryOutdated = false
 	return nil
 }
 
-// isCompleteJSON reports whether the body is JSON that dropLongFields has not shortened.
-func (b *requestBody) isCompleteJSON() bool { return b.summary.Fields != nil }
+// isUnshortenedJSON reports whether the body is JSON that dropLongFields has not shortened.
+func (b *requestBody) isUnshortenedJSON() bool { return b.summary.Fields != nil }
 
 // dropLongFields reduces the body to its short top-level fields. From these an adapter can still tell in
 // which form the client wants the response, and for how long the provider caches the prompt.
@@ -195,7 +195,7 @@ func (b *requestBody) dropLongFields() {
 		short = append(short, `"cache_control":{"ttl":"1h"}`...)
 	}
 	for _, f := range b.summary.Fields {
-		if f.End-f.Start > maxKeptFieldBytes || len(short) > alwaysGrantedBytes/2 {
+		if f.End-f.Start > maxFieldBytesInShrunkBody || len(short) > unthrottledBytesPerRequest/2 {
 			continue
 		}
 		if len(short) > 1 {

@@ -33,9 +33,9 @@ func (req *request) admit() (*dispatcher, error) {
 	ticket := queue.Ticket{
 		Key:       string(req.key.ID),
 		Priority:  req.configView.Priority(req.key),
-		Deadline:  req.arrival.Add(req.checkDuration + cfg.QueueTimeout),
-		Waited:    req.checkDuration,
-		Resources: cfg.Accountant.QueueResources(req.scope()),
+		Deadline:  req.arrival.Add(req.moderationDuration + cfg.QueueTimeout),
+		Waited:    req.moderationDuration,
+		Resources: cfg.Accountant.QueueResources(req.limitScope()),
 	}
 
 	req.timeline.startPhase(phaseQueue)
@@ -43,7 +43,7 @@ func (req *request) admit() (*dispatcher, error) {
 	admission, err := cfg.Accountant.Admit(req.ctx, ticket, func() accounting.Plan {
 		dequeuedAt = time.Since(req.arrival)
 		// Breakers may have opened or closed while the request was waiting.
-		req.logDetails.SkippedTargets = routing.Sort(&req.selection, req.targets)
+		req.logDetails.SkippedTargets = routing.Sort(&req.routingSelection, req.targets)
 		return req.buildReservationPlan(req.targets)
 	})
 	if err != nil {

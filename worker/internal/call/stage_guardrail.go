@@ -49,7 +49,7 @@ func maskSensitiveValues(req *request) error {
 	}
 	unmasked := req.guardrailRequest()
 	masked, session, err := guardrail.Mask(unmasked, req.storedResponseRef.response != nil)
-	req.masking = session
+	req.maskingSession = session
 	req.receipt.Masked = session.Counts()
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func checkContent(req *request) error {
 	if req.in.Endpoint.HasID() {
 		return nil
 	}
-	report, err := guardrail.CheckContent(req.guardrailRequest(), req.masking, req.sendModerationCheck)
+	report, err := guardrail.CheckContent(req.guardrailRequest(), req.maskingSession, req.sendModerationCheck)
 	req.logDetails.Unchecked = report.Unchecked
 	req.logDetails.Reason = report.Reason
 	return err

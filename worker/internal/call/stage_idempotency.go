@@ -45,7 +45,7 @@ func replayIdempotent(req *request) error {
 	}
 	req.observeResponse(func(resp response, result *accounting.Result) {
 		result.Response = &idempotency.Response{ContentType: resp.contentType, Body: resp.body}
-		if req.masking.HasMaskedValues() {
+		if req.maskingSession.HasMaskedValues() {
 			result.Response.Body = cipher.Encrypt(resp.body)
 		}
 	})

@@ -55,7 +55,7 @@ func unregisterInflight(req *request) { req.caller.inflight.remove(req.in.Meta.R
 // checkResend returns an error unless a request that the gateway has resent can be executed.
 func (req *request) checkResend() error {
 	accountant := req.caller.cfg.Accountant
-	intentsReplicated := req.configView.Config.Rev == req.in.Meta.Rev && accountant.ReplicatesIntents(req.scope())
+	intentsReplicated := req.configView.Config.Rev == req.in.Meta.Rev && accountant.ReplicatesIntents(req.limitScope())
 	if err := accountant.CheckResend(req.in.Meta.Request, intentsReplicated); err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func TestRequestIsCanceledExactlyAtCredentialExpiry(t *testing.T) {
 	}
 }
 
-func TestCanceledContextCountsAsDisconnect(t *testing.T) {
+func TestCanceledRequestContextIsTreatedAsClientDisconnect(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if req := (&request{ctx: ctx}); !errors.Is(req.cancelCause(), errDisconnected) {

@@ -17,7 +17,7 @@ func resolveRoute(req *request) (err error) {
 	req.route, err = req.configView.Route(req.key, model)
 
 	// A stored response stays readable even if its route has changed or no longer exists.
-	if req.in.Endpoint.HasID() && !slices.ContainsFunc(req.route.Targets, req.storedResponseRef.isReachableAt) {
+	if req.in.Endpoint.HasID() && !slices.ContainsFunc(req.route.Targets, req.storedResponseRef.isStoredAtTarget) {
 		req.route.Targets = []manifest.Target{{Provider: req.storedResponseRef.response.provider, Model: model}}
 		return nil
 	}
@@ -60,11 +60,11 @@ func selectTargets(req *request) error {
 	if len(targets) == 0 {
 		return req.errNoTarget(highestReason)
 	}
-	if slices.ContainsFunc(targets, req.isCapable) {
-		targets = slices.DeleteFunc(targets, func(t *target) bool { return !req.isCapable(t) })
+	if slices.ContainsFunc(targets, req.targetSupportsRequest) {
+		targets = slices.DeleteFunc(targets, func(t *target) bool { return !req.targetSupportsRequest(t) })
 	}
 
-	if err := req.configView.CheckPromptSize(req.key, req.caller.estimator.Estimate(targets[0].prompt)); err != nil {
+	if err := req.configView.CheckPromptSize(req.key, req.caller.tokenEstimator.Estimate(targets[0].prompt)); err != nil {
 		return err
 	}
 	req.targets = targets
@@ -78,9 +78,9 @@ func selectTargets(req *request) error {
 func (req *request) reasonToSkip(spec manifest.Target, p *control.Provider) skipReason {
 	summary := &req.body.summary
 	switch {
-	case p == nil || !req.storedResponseRef.isReachableAt(spec):
+	case p == nil || !req.storedResponseRef.isStoredAtTarget(spec):
 		return skipUnavailable
-	case req.masking.RequiresOwnProvider() && !p.SelfHosted:
+	case req.maskingSession.RequiresOwnProvider() && !p.SelfHosted:
 		return skipNotSelfHosted
 	case summary.HasMediaURLs && !req.mayFetchMedia(p):
 		return skipMediaURLs
@@ -117,14 +117,14 @@ func (req *request) errNoTarget(reason skipReason) error {
 		return errResponseNotFound("")
 	case req.storedResponseRef.response != nil:
 		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
-			"The model's route no longer includes the provider that stores this response.").WithParam(req.storedResponseRef.param)
+			"The model's route no longer includes the provider that stores this response.").WithParam(req.storedResponseRef.bodyFieldName)
 	}
 	return bulkhead.NewError(bulkhead.CodeNoProvider, "No provider of this model is configured.")
 }
 
-// isCapable reports whether t's model has the context window and the features that the request needs.
-func (req *request) isCapable(t *target) bool {
-	if window := t.spec.Context; window > 0 && req.caller.estimator.Estimate(t.prompt) > window {
+// targetSupportsRequest reports whether t's model has the context window and the features that the request needs.
+func (req *request) targetSupportsRequest(t *target) bool {
+	if window := t.spec.Context; window > 0 && req.caller.tokenEstimator.Estimate(t.prompt) > window {
 		return false
 	}
 
@@ -148,10 +148,10 @@ func (req *request) isCapable(t *target) bool {
 // returns the error of the first.
 func orderTargets(req *request) error {
 	summary := &req.body.summary
-	req.selection = req.caller.router.NewSelection(summary.StoredObjectField != "")
-	req.onEnd(releaseSelection)
+	req.routingSelection = req.caller.router.NewSelection(summary.StoredObjectField != "")
+	req.onEnd(releaseRoutingSelection)
 
-	routing.Rank(&req.selection, routing.Request{
+	routing.Rank(&req.routingSelection, routing.Request{
 		Route:  req.route.Name,
 		Order:  req.route.Order,
 		Key:    req.key.ID,
@@ -159,7 +159,7 @@ func orderTargets(req *request) error {
 		Body:   req.body.data,
 		Fields: summary.Fields,
 	}, req.targets)
-	routing.Sort(&req.selection, req.targets)
+	routing.Sort(&req.routingSelection, req.targets)
 
 	var firstErr error
 	for i, t := range req.targets {
@@ -173,4 +173,4 @@ func orderTargets(req *request) error {
 	return firstErr
 }
 
-func releaseSelection(req *request) { req.selection.Release() }
+func releaseRoutingSelection(req *request) { req.routingSelection.Release() }

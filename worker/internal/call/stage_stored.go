@@ -13,9 +13,9 @@ import (
 
 // storedResponseReference is a request's reference to a response that a provider stores.
 type storedResponseReference struct {
-	response *storedResponse // nil if the request has no such reference
-	param    string          // the body field with the reference; empty if the ID is in the URL path
-	ids      idMappings      // the provider's and the client's ID of the referenced response
+	response      *storedResponse    // nil if the request has no such reference
+	bodyFieldName string             // the body field with the reference; empty if the ID is in the URL path
+	ids           responseIDMappings // the provider's and the client's ID of the referenced response
 }
 
 // resolveStoredResponse decodes the ID of the stored response that the request reads or continues,
@@ -39,7 +39,7 @@ func resolveStoredResponse(req *request) error {
 		return errResponseNotFound(param)
 	}
 	upstreamID := rawjson.Quote(response.upstreamID)
-	req.storedResponseRef = storedResponseReference{response: response, param: param, ids: idMappings{{upstreamID, rawjson.Quote(id)}}}
+	req.storedResponseRef = storedResponseReference{response: response, bodyFieldName: param, ids: responseIDMappings{{upstreamID, rawjson.Quote(id)}}}
 	if req.in.Endpoint.HasID() {
 		req.body.summary.Model = response.model
 		return nil
@@ -48,7 +48,7 @@ func resolveStoredResponse(req *request) error {
 	// The encrypted response ID that the client sent contains the provider's ID and is therefore longer.
 	// Overwriting it in place and padding with spaces keeps the known offsets of the body's fields valid.
 	copy(value, upstreamID+strings.Repeat(" ", len(value)-len(upstreamID)))
-	if exact, ok := req.caller.estimator.Conversation(response.upstreamID); ok {
+	if exact, ok := req.caller.tokenEstimator.Conversation(response.upstreamID); ok {
 		response.conversationTokens = exact
 	}
 	req.body.summary.MediaTokens += response.conversationTokens
@@ -67,9 +67,9 @@ func errResponseNotFound(param string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeResponseNotFound, bulkhead.CodeResponseNotFound.Message()).WithParam(param)
 }
 
-// isReachableAt reports whether t's provider is the one that stores the referenced response. It is also true
+// isStoredAtTarget reports whether t's provider is the one that stores the referenced response. It is also true
 // if the request refers to no stored response.
-func (s *storedResponseReference) isReachableAt(t manifest.Target) bool {
+func (s *storedResponseReference) isStoredAtTarget(t manifest.Target) bool {
 	return s.response == nil || s.response.provider == t.Provider
 }
 
@@ -88,10 +88,10 @@ func storedResponseQuery(query string) string {
 
 // mapResponseIDs appends to known the mappings from provider IDs to client-facing IDs for a response object that t
 // has sent: one for its own ID and one for the ID of the response that it continues.
-func (req *request) mapResponseIDs(t *target, response []byte, known idMappings) idMappings {
+func (req *request) mapResponseIDs(t *target, response []byte, known responseIDMappings) responseIDMappings {
 	tokens, reported := rawjson.TokenCount(rawjson.Find(rawjson.Find(response, "usage"), "total_tokens"))
 	if !reported {
-		tokens = req.caller.estimator.Estimate(t.prompt) + req.maxOutputTokens(t)
+		tokens = req.caller.tokenEstimator.Estimate(t.prompt) + req.maxOutputTokens(t)
 	}
 
 	ids := slices.Clip(known)
@@ -104,7 +104,7 @@ func (req *request) mapResponseIDs(t *target, response []byte, known idMappings)
 			continue
 		}
 		stored := storedResponse{provider: t.spec.Provider, model: req.body.summary.Model, upstreamID: id, conversationTokens: tokens}
-		ids = append(ids, idMapping{quoted, rawjson.Quote(req.caller.cfg.ResponseIDs.encode(stored, req.key))})
+		ids = append(ids, responseIDMapping{quoted, rawjson.Quote(req.caller.cfg.ResponseIDs.encode(stored, req.key))})
 	}
 	return ids
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// storingProvider stores responses as described in platform.openai.com/docs/api-reference/responses.
-type storingProvider struct {
-	mu             sync.Mutex
-	previousIDByID map[string]string // ID of the previous response, by response ID
-	requestLines   []string          // method and URI of every request
-	totalTokens    int               // total tokens that every response reports
+// responseStoringProvider stores responses as described in platform.openai.com/docs/api-reference/responses.
+type responseStoringProvider struct {
+	mu                  sync.Mutex
+	previousResponseIDs map[string]string // ID of the previous response, by response ID
+	requestLines        []string          // method and URI of every request
+	totalTokens         int               // total tokens that every response reports
 }
 
-func (v *storingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (v *responseStoringProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.requestLines = append(v.requestLines, r.Method+" "+r.URL.RequestURI())
@@ -33,13 +33,13 @@ func (v *storingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		v.create(w, r)
 		return
 	}
-	before, ok := v.previousIDByID[id]
+	before, ok := v.previousResponseIDs[id]
 	switch {
 	case !ok:
 		w.WriteHeader(404)
 		fmt.Fprintf(w, `{"error":{"message":"Response with id '%s' not found.","type":"invalid_request_error","param":null,"code":null}}`, id)
 	case r.Method == "DELETE":
-		delete(v.previousIDByID, id)
+		delete(v.previousResponseIDs, id)
 		fmt.Fprintf(w, `{"id":"%s","object":"response","deleted":true}`, id)
 	case rest == "input_items":
 		io.WriteString(w, `{"object":"list","data":[{"id":"msg_1","type":"message"}],"has_more":false}`)
@@ -48,7 +48,7 @@ func (v *storingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (v *storingProvider) create(w http.ResponseWriter, r *http.Request) {
+func (v *responseStoringProvider) create(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Previous string `json:"previous_response_id"`
 		Stream   bool
@@ -56,13 +56,13 @@ func (v *storingProvider) create(w http.ResponseWriter, r *http.Request) {
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
 		panic(err)
 	}
-	if _, ok := v.previousIDByID[body.Previous]; !ok && body.Previous != "" {
+	if _, ok := v.previousResponseIDs[body.Previous]; !ok && body.Previous != "" {
 		w.WriteHeader(400)
 		io.WriteString(w, `{"error":{"message":"Previous response not found.","type":"invalid_request_error","param":"previous_response_id","code":"previous_response_not_found"}}`)
 		return
 	}
 	id := fmt.Sprintf("resp_theirs%d", len(v.requestLines))
-	v.previousIDByID[id] = body.Previous
+	v.previousResponseIDs[id] = body.Previous
 	if !body.Stream {
 		io.WriteString(w, v.response(id, body.Previous, "completed"))
 		return
@@ -73,7 +73,7 @@ func (v *storingProvider) create(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "data: {\"type\":\"response.completed\",\"response\":%s}\n\n", v.response(id, body.Previous, "completed"))
 }
 
-func (v *storingProvider) response(id, before, status string) string {
+func (v *responseStoringProvider) response(id, before, status string) string {
 	previous, fault := "null", "null"
 	if before != "" {
 		previous = `"` + before + `"`
@@ -85,8 +85,8 @@ func (v *storingProvider) response(id, before, status string) string {
 		id, status, fault, previous, v.totalTokens-1, v.totalTokens)
 }
 
-func newStoringProvider() *storingProvider {
-	return &storingProvider{previousIDByID: map[string]string{}, totalTokens: 12}
+func newStoringProvider() *responseStoringProvider {
+	return &responseStoringProvider{previousResponseIDs: map[string]string{}, totalTokens: 12}
 }
 
 // responseField returns a string field of the last response object in text.
@@ -190,7 +190,7 @@ func TestStoredResponseOfAnotherProjectOrEnvironmentLooksNonexistent(t *testing.
 
 func TestFollowUpToStoredResponseIsRefusedIfItsProviderWasRemovedFromRoute(t *testing.T) {
 	v, spare := newStoringProvider(), new(requestRecorder)
-	f := newFixture(t, fixtureOptions{main: v.ServeHTTP, spare: spare.wrap(reply(200, `{}`))})
+	f := newFixture(t, fixtureOptions{main: v.ServeHTTP, spare: spare.wrap(providerReplying(200, `{}`))})
 	id := responseField(t, f.do(testRequest{endpoint: "responses", body: `{"model":"fast","input":"hi"}`}).body, "id")
 	p := *f.tenant
 	p.Rev++

@@ -24,8 +24,8 @@ const (
 	maxCollectedEventBytes = 8 << 20
 )
 
-// dataField starts the payload of a server-sent event.
-var dataField = []byte("data:")
+// sseDataPrefix starts the payload of a server-sent event.
+var sseDataPrefix = []byte("data:")
 
 // streamHandler is the responseHandler for a stream of generated text. It forwards events as they arrive, but
 // withholds the final events until the request's usage is recorded durably. If the client asked for a
@@ -33,7 +33,7 @@ var dataField = []byte("data:")
 type streamHandler struct {
 	req        *request
 	dispatcher *dispatcher
-	exchange   *exchange
+	exchange   *upstreamExchange
 	translator provider.Stream
 	splitter   sse.Splitter
 
@@ -43,31 +43,31 @@ type streamHandler struct {
 	memoryBytes     int    // bytes taken from the memory pool for large events and collectedEvents
 
 	// hasResponseIDs is true if the provider's response IDs must be replaced by encrypted IDs for the client.
-	hasResponseIDs bool
-	responseID     string     // the provider's ID of the response, once an event has named it
-	ids            idMappings // pairs of provider and client response IDs to replace in the events
+	hasResponseIDs     bool
+	responseID         string             // the provider's ID of the response, once an event has named it
+	responseIDMappings responseIDMappings // pairs of provider and client response IDs to replace in the events
 
 	outputTokens  int64           // estimate of the output tokens so far
 	reportedUsage *bulkhead.Usage // the token counts that the provider reported last, or nil
 	usageInvalid  bool            // a token count that the provider reported was implausible
 
-	providerStarted  bool // the provider has sent an event other than an SSE comment
-	responseComplete bool // the adapter considers the response complete
-	interrupted      bool // the transfer ended before the last event, which may have reported more usage
+	providerSentEvent bool // the provider has sent an event other than an SSE comment
+	responseComplete  bool // the adapter considers the response complete
+	interrupted       bool // the transfer ended before the last event, which may have reported more usage
 }
 
-func newStreamHandler(x *exchange) (*streamHandler, error) {
+func newStreamHandler(x *upstreamExchange) (*streamHandler, error) {
 	translator, err := x.target.adapter.Stream(x.req.ctx, &x.target.call)
 	if err != nil {
 		return nil, err
 	}
 	return &streamHandler{
-		req:            x.req,
-		dispatcher:     x.dispatcher,
-		exchange:       x,
-		translator:     translator,
-		hasResponseIDs: x.req.usesResponsesAPI(),
-		ids:            x.req.storedResponseRef.ids,
+		req:                x.req,
+		dispatcher:         x.dispatcher,
+		exchange:           x,
+		translator:         translator,
+		hasResponseIDs:     x.req.usesResponsesAPI(),
+		responseIDMappings: x.req.storedResponseRef.ids,
 	}, nil
 }
 
@@ -108,7 +108,7 @@ func (h *streamHandler) write(ctx context.Context, data []byte) error {
 
 // acquireMemory makes sure that the request holds memory for n bytes of events, unless n is small.
 func (h *streamHandler) acquireMemory(ctx context.Context, n int) error {
-	if n <= max(h.memoryBytes, alwaysGrantedBytes) {
+	if n <= max(h.memoryBytes, unthrottledBytesPerRequest) {
 		return nil
 	}
 	n = max(n, 2*h.memoryBytes)
@@ -121,7 +121,7 @@ func (h *streamHandler) acquireMemory(ctx context.Context, n int) error {
 
 // releaseMemory returns the memory of large events that have been forwarded.
 func (h *streamHandler) releaseMemory() {
-	if h.memoryBytes > 0 && h.dispatcher.stream != nil && h.splitter.Buffered() <= alwaysGrantedBytes {
+	if h.memoryBytes > 0 && h.dispatcher.stream != nil && h.splitter.Buffered() <= unthrottledBytesPerRequest {
 		h.memoryBytes = 0
 		h.req.memory.shrinkTo(int64(cap(h.req.body.data)))
 	}
@@ -164,17 +164,17 @@ func (h *streamHandler) forward(data, terminal []byte) error {
 	}
 	if err != nil {
 		// A policy blocked the output, but the provider did generate it and will charge for it.
-		h.providerStarted = true
+		h.providerSentEvent = true
 		return err
 	}
 
-	if !h.providerStarted && !bytes.Contains(data, dataField) {
+	if !h.providerSentEvent && !bytes.Contains(data, sseDataPrefix) {
 		data = nil // drop leading comments; the clientStream sends its own keep-alives
 	}
 	if len(data)+len(terminal) > 0 {
-		h.providerStarted = true
+		h.providerSentEvent = true
 	}
-	return h.deliver(h.withhold(data, terminal))
+	return h.deliver(h.withholdFinalEvents(data, terminal))
 }
 
 // rewriteForClient maps the response IDs in events, restores masked values and logs the text. It
@@ -184,7 +184,7 @@ func (h *streamHandler) rewriteForClient(events []byte) ([]byte, error) {
 		events = h.mapResponseIDs(events)
 	}
 	h.req.transcript.AddMasked(events, true)
-	events, err := h.req.masking.UnmaskEvents(events)
+	events, err := h.req.maskingSession.UnmaskEvents(events)
 	if err != nil {
 		return nil, err
 	}
@@ -200,15 +200,15 @@ func (h *streamHandler) mapResponseIDs(events []byte) []byte {
 		event, rest = sse.CutEvent(rest)
 		if response := rawjson.Find(sse.ParseEvent(event).Data, "response"); response != nil {
 			h.responseID, _ = rawjson.String(rawjson.Find(response, "id"))
-			h.ids = h.req.mapResponseIDs(h.exchange.target, response, h.ids)
+			h.responseIDMappings = h.req.mapResponseIDs(h.exchange.target, response, h.responseIDMappings)
 		}
 	}
-	return h.ids.apply(events)
+	return h.responseIDMappings.apply(events)
 }
 
-// withhold keeps back terminal, the events that may end the response, and returns the events that can be sent to
+// withholdFinalEvents keeps back terminal, the events that may end the response, and returns the events that can be sent to
 // the client now: data, and earlier withheld events that turned out not to be the end.
-func (h *streamHandler) withhold(data, terminal []byte) []byte {
+func (h *streamHandler) withholdFinalEvents(data, terminal []byte) []byte {
 	if len(data) > 0 && len(h.terminalEvents) > 0 { // the withheld events were not the end after all
 		data = append(h.terminalEvents, data...)
 		h.terminalEvents = nil
@@ -232,13 +232,13 @@ func (h *streamHandler) deliver(events []byte) error {
 	stream := h.dispatcher.stream
 	if stream == nil {
 		if len(h.collectedEvents)+len(events) > maxCollectedEventBytes {
-			return errTooLarge
+			return errResponseTooLarge
 		}
 		h.collectedEvents = append(h.collectedEvents, events...)
 		return nil
 	}
 
-	if h.outputTokens == 0 && stream.hold(events) {
+	if h.outputTokens == 0 && stream.bufferEvents(events) {
 		return nil
 	}
 	if err := stream.send(events); err != nil {
@@ -264,7 +264,7 @@ func lastEventOffset(events []byte) int {
 // abort implements responseHandler and returns the usage so far. responseStarted is always false, because
 // the clientStream tracks what the client has received.
 func (h *streamHandler) abort() (responseStarted bool, usage *meteredUsage) {
-	if h.reportedUsage == nil && !h.providerStarted {
+	if h.reportedUsage == nil && !h.providerSentEvent {
 		return false, nil
 	}
 	if h.responseComplete {
@@ -302,7 +302,7 @@ func (h *streamHandler) finish(ctx context.Context, transferErr error) error {
 
 	usage := h.usage()
 	if h.responseID != "" {
-		h.req.caller.estimator.ObserveConversation(h.responseID, usage.counts.Total())
+		h.req.caller.tokenEstimator.ObserveConversation(h.responseID, usage.counts.Total())
 	}
 	if _, err := h.dispatcher.settleSuccess(h.exchange.target, stream.timeToFirstEvent(), usage, h.terminalEvents); err != nil {
 		return err
@@ -329,7 +329,7 @@ func (h *streamHandler) drain(ctx context.Context, transferErr error) error {
 		return cmp.Or(transferErr, err)
 	}
 	if !h.responseComplete {
-		return cmp.Or(transferErr, error(errInterrupted))
+		return cmp.Or(transferErr, error(errResponseInterrupted))
 	}
 	return nil
 }

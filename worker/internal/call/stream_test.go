@@ -124,7 +124,7 @@ func TestNonStreamedResponseIsWithheldUntilUsageIsSyncedToDisk(t *testing.T) {
 		resp, free := f.disk.StallSyncs()
 		release = free
 		asked <- resp
-		reply(200, completion(goodUsage))(w, r)
+		providerReplying(200, chatCompletionJSON(validUsageJSON))(w, r)
 	}})
 	got := make(chan testResponse, 1)
 	go func() { got <- f.do(testRequest{body: chatBody}) }()
@@ -141,12 +141,12 @@ func TestNonStreamedResponseIsWithheldUntilUsageIsSyncedToDisk(t *testing.T) {
 	f.lastReceipt(1)
 }
 
-func TestResponseIsIncompleteIfReceiptCannotBeWritten(t *testing.T) {
+func TestClientDoesNotGetCompleteResponseIfUsageCannotBeRecorded(t *testing.T) {
 	var f *fixture
 	fail := func(next http.HandlerFunc) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) { f.disk.FailSyncs(); next(w, r) }
 	}
-	f = newFixture(t, fixtureOptions{main: fail(reply(200, completion(goodUsage)))})
+	f = newFixture(t, fixtureOptions{main: fail(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
 	if resp := f.do(testRequest{body: chatBody}); resp.status != 503 || resp.errorCode() != "log_unavailable" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
@@ -165,7 +165,7 @@ func TestResponseIsIncompleteIfReceiptCannotBeWritten(t *testing.T) {
 }
 
 // After a keep-alive comment, an error is sent as an event instead of a status.
-func TestKeepAliveCommentsStillAllowFallback(t *testing.T) {
+func TestStreamCanFallBackToAnotherProviderAfterKeepAliveCommentsWereSent(t *testing.T) {
 	resume := make(chan string, 1)
 	f := newFixture(t, fixtureOptions{
 		main: func(w http.ResponseWriter, r *http.Request) {
@@ -236,7 +236,7 @@ func TestStreamEventsWithoutTextAreBufferedOnlyUntilKeepAliveIsDue(t *testing.T)
 	f.lastReceipt(1)
 }
 
-func TestBufferForEventsAfterFinishIsBounded(t *testing.T) {
+func TestBufferForStreamEventsAfterFinishReasonIsBounded(t *testing.T) {
 	resume := make(chan struct{})
 	long := ":" + strings.Repeat("x", 70<<10) + "\n\n"
 	f := newFixture(t, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {
@@ -259,7 +259,7 @@ func TestBufferForEventsAfterFinishIsBounded(t *testing.T) {
 
 // Stream events without text are held back so that a fallback to another provider remains possible, but only up to
 // a size limit.
-func TestBufferForManyEmptyEventsIsBounded(t *testing.T) {
+func TestBufferForManyStreamEventsWithoutTextIsBounded(t *testing.T) {
 	t.Parallel()
 	resume, empty := make(chan struct{}), strings.Repeat(textEvent(""), 100)
 	f := newFixture(t, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {
@@ -350,7 +350,7 @@ func TestFailedResponsesAPIStreamEndsWithResponseFailedEvent(t *testing.T) {
 }
 
 func TestStreamErrorBeforeFirstByteFallsBackOrReturnsStatus(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(500, `{}`), spare: streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)})
+	f := newFixture(t, fixtureOptions{main: providerReplying(500, `{}`), spare: streamEvents(textEvent("a"), finishEvent, usageEvent, doneEvent)})
 	if resp := f.do(testRequest{body: strings.Replace(streamBody, "solo", "fast", 1)}); resp.body != textEvent("a")+finishEvent+doneEvent || resp.header.Get("X-Bulkhead-Attempts") != "2" {
 		t.Errorf("%d %q", resp.status, resp.body)
 	}
@@ -362,7 +362,7 @@ func TestStreamErrorBeforeFirstByteFallsBackOrReturnsStatus(t *testing.T) {
 	}
 }
 
-func TestDisconnectDuringStreamCancelsProviderAndWritesOneReceipt(t *testing.T) {
+func TestDisconnectDuringStreamCancelsProviderCallAndRecordsUsageOnce(t *testing.T) {
 	const n = 6
 	for _, k := range []int{0, 1, n / 2, n - 1, n} {
 		t.Run(fmt.Sprint(k), func(t *testing.T) {
@@ -447,7 +447,7 @@ func TestFailedWriteCountsAsClientDisconnect(t *testing.T) {
 	}
 }
 
-func TestBufferForLargeEmptyEventsIsBounded(t *testing.T) {
+func TestBufferForLargeStreamEventsWithoutTextIsBounded(t *testing.T) {
 	t.Parallel()
 	event := `data: {"padding":"` + strings.Repeat("a", 4000) + `","choices":[{"index":0,"delta":{"role":"assistant"},"finish_reason":null}]}` + "\n\n"
 	f := newFixture(t, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) {

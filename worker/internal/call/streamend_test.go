@@ -139,7 +139,7 @@ func randomStream(r *rand.Rand) string {
 	}
 	maybe(80, finishEvent)
 	maybe(10, text("null"))
-	maybe(10, strings.Replace(finishEvent, `}]}`, `}],"usage":`+goodUsage+`}`, 1))
+	maybe(10, strings.Replace(finishEvent, `}]}`, `}],"usage":`+validUsageJSON+`}`, 1))
 	maybe(60, usage())
 	maybe(80, doneEvent)
 	maybe(10, usage())
@@ -157,7 +157,7 @@ func TestRandomTruncatedStreamsMatchReferenceParser(t *testing.T) {
 	var now scriptedResponse
 	f := newFixture(t, fixtureOptions{main: func(w http.ResponseWriter, r *http.Request) { now.serve(w, r) }})
 	complete := 0
-	streams := shortOrFull(60, 200)
+	streams := countForTestMode(60, 200)
 	for i := range streams {
 		in, end := randomStream(r), connectionEnd(r.IntN(3))
 		switch r.IntN(4) {
@@ -205,7 +205,7 @@ func TestConnectionEndAfterCompleteResponseIsIgnored(t *testing.T) {
 		{"chat stream", "chat/completions", streamBody, "text/event-stream", textEvent("a") + finishEvent + usageEvent + doneEvent},
 		{"response stream", "responses", `{"model":"solo","input":"hi","stream":true}`, "text/event-stream",
 			"event: response.completed\ndata: {\"type\":\"response.completed\",\"response\":" + response + "}\n\n"},
-		{"chat", "chat/completions", chatBody, "application/json", completion(goodUsage)},
+		{"chat", "chat/completions", chatBody, "application/json", chatCompletionJSON(validUsageJSON)},
 		{"response", "responses", `{"model":"solo","input":"hi"}`, "application/json", response},
 	} {
 		var now scriptedResponse
@@ -223,14 +223,14 @@ func TestConnectionEndAfterCompleteResponseIsIgnored(t *testing.T) {
 		for _, end := range []connectionEnd{endClean, endAborted} {
 			now = scriptedResponse{tc.kind, []string{tc.answer[:len(tc.answer)/3]}, end}
 			resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.body})
-			if r := f.committed[len(f.waitForReceipts(4+int(end)))-1]; r.Outcome != bulkhead.Failed || resp.errorCode() == "" {
+			if r := f.committedReceipts[len(f.waitForReceipts(4+int(end)))-1]; r.Outcome != bulkhead.Failed || resp.errorCode() == "" {
 				t.Errorf("%s, cut, end %d: %d %q, receipt %s", tc.name, end, resp.status, resp.body, describeReceipt(r))
 			}
 		}
 	}
 }
 
-func TestClientGetsRequestedFormatWhateverProviderSends(t *testing.T) {
+func TestClientGetsStreamOrJSONAsRequestedWhicheverProviderSends(t *testing.T) {
 	t.Parallel()
 	wantsUsage := strings.Replace(streamBody, `"stream":true`, `"stream":true,"stream_options":{"include_usage":true}`, 1)
 	for _, tc := range []struct {
@@ -239,11 +239,11 @@ func TestClientGetsRequestedFormatWhateverProviderSends(t *testing.T) {
 		want      string // substring of the client's response
 		stream    bool
 	}{
-		{"JSON for a stream", streamBody, scriptedResponse{"application/json", []string{completion(goodUsage)}, endClean}, `"delta":{"role":"assistant","content":"hello"}`, true},
-		{"JSON for a stream with usage", wantsUsage, scriptedResponse{"application/json", []string{completion(goodUsage)}, endClean}, `"choices":[],"usage":` + goodUsage, true},
+		{"JSON for a stream", streamBody, scriptedResponse{"application/json", []string{chatCompletionJSON(validUsageJSON)}, endClean}, `"delta":{"role":"assistant","content":"hello"}`, true},
+		{"JSON for a stream with usage", wantsUsage, scriptedResponse{"application/json", []string{chatCompletionJSON(validUsageJSON)}, endClean}, `"choices":[],"usage":` + validUsageJSON, true},
 		{"events for a JSON response", chatBody, scriptedStream(endClean, textEvent("he"), textEvent("llo")+finishEvent+usageEvent+doneEvent), `"message":{"content":"hello","role":"assistant"}}],"object":"chat.completion","usage":{"completion_tokens":7,`, false},
 		{"events named JSON", streamBody, scriptedResponse{"application/json", []string{"\n", textEvent("hello") + finishEvent + usageEvent + doneEvent}, endClean}, `"content":"hello"`, true},
-		{"JSON named events", chatBody, scriptedStream(endClean, "\xef\xbb", "\xbf"+completion(goodUsage)), `"content":"hello"`, false},
+		{"JSON named events", chatBody, scriptedStream(endClean, "\xef\xbb", "\xbf"+chatCompletionJSON(validUsageJSON)), `"content":"hello"`, false},
 	} {
 		f := newFixture(t, fixtureOptions{main: tc.script.serve})
 		resp := f.do(testRequest{body: tc.ask})
@@ -260,7 +260,7 @@ func TestClientGetsRequestedFormatWhateverProviderSends(t *testing.T) {
 	}
 }
 
-func TestFallbackIsPossibleUntilTheFirstText(t *testing.T) {
+func TestStreamCanFallBackToAnotherProviderUntilFirstTextIsSent(t *testing.T) {
 	t.Parallel()
 	role := `data: {"choices":[{"index":0,"delta":{"role":"assistant","content":""},"finish_reason":null}]}` + "\n\n"
 	fault := "data: {\"error\":{\"message\":\"overloaded\"}}\n\n"
@@ -272,11 +272,11 @@ func TestFallbackIsPossibleUntilTheFirstText(t *testing.T) {
 		{"error at once", streamEvents(fault), 2},
 		{"error after the role", streamEvents(": hi\n\n", role, fault), 2},
 		{"nothing but [DONE]", streamEvents(doneEvent), 2},
-		{"JSON without choices", reply(200, `{"choices":[]}`), 2},
-		{"empty body", reply(200, ``), 2},
+		{"JSON without choices", providerReplying(200, `{"choices":[]}`), 2},
+		{"empty body", providerReplying(200, ``), 2},
 		{"error after text", streamEvents(textEvent("a"), fault), 1},
 	} {
-		for _, body := range []string{fallbackBody, strings.Replace(fallbackBody, "{", `{"stream":true,`, 1)} {
+		for _, body := range []string{chatBodyWithFallback, strings.Replace(chatBodyWithFallback, "{", `{"stream":true,`, 1)} {
 			f := newFixture(t, fixtureOptions{main: tc.main, spare: streamEvents(textEvent("hello"), finishEvent, usageEvent, doneEvent)})
 			resp := f.do(testRequest{body: body})
 			all := f.waitForReceipts(1)
@@ -303,9 +303,9 @@ func TestLargeResponsesAreRelayedAndBilledOrFailVisibly(t *testing.T) {
 			scriptedResponse{"application/json", []string{`{"data":[{"embedding":[0.5]}],"usage":{"prompt_tokens":5}}`}, endClean}, `{"data":[{"embedding":"AAAAPw=="}],"usage":{"prompt_tokens":5}}`, ""},
 		{"embeddings, cut", "embeddings", `{"model":"solo","input":["a"]}`, scriptedResponse{"application/json", []string{embeddings[:3<<20]}, endAborted}, "", "upstream_interrupted"},
 		{"an image in an event", "chat/completions", streamBody, scriptedStream(endClean, textEvent(image), textEvent("b"), finishEvent+usageEvent+doneEvent), textEvent(image) + textEvent("b") + finishEvent + doneEvent, ""},
-		{"an image in JSON", "chat/completions", chatBody, scriptedResponse{"application/json", []string{strings.Replace(completion(goodUsage), "hello", image, 1)}, endClean}, strings.Replace(completion(goodUsage), "hello", image, 1), ""},
+		{"an image in JSON", "chat/completions", chatBody, scriptedResponse{"application/json", []string{strings.Replace(chatCompletionJSON(validUsageJSON), "hello", image, 1)}, endClean}, strings.Replace(chatCompletionJSON(validUsageJSON), "hello", image, 1), ""},
 		{"too large to be collected", "chat/completions", chatBody, scriptedStream(endClean, textEvent(image), textEvent(image), textEvent(image), finishEvent+usageEvent+doneEvent), "", "response_too_large"},
-		{"too large to be converted", "chat/completions", streamBody, scriptedResponse{"application/json", []string{strings.Replace(completion(goodUsage), "hello", strings.Repeat(image, 11), 1)}, endClean}, "", "response_too_large"},
+		{"too large to be converted", "chat/completions", streamBody, scriptedResponse{"application/json", []string{strings.Replace(chatCompletionJSON(validUsageJSON), "hello", strings.Repeat(image, 11), 1)}, endClean}, "", "response_too_large"},
 	} {
 		if testing.Short() && tc.code == "response_too_large" {
 			continue // skip the cases with large responses, which need up to 33 MB

@@ -50,7 +50,7 @@ func (req *request) newTarget(spec manifest.Target, p *control.Provider, positio
 		provider: p,
 		routing:  routing.Target{Provider: p, Model: pattern, Label: spec.Model, Position: position, Weight: spec.Weight},
 		prices:   req.configView.PriceSchedule(p.Name, spec.Model, req.arrival),
-		prompt:   req.caller.estimator.Prompt(p.Name, spec.Model, req.body.hash, &req.body.summary),
+		prompt:   req.caller.tokenEstimator.Prompt(p.Name, spec.Model, req.body.hash, &req.body.summary),
 	}
 }
 

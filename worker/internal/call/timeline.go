@@ -18,8 +18,8 @@ const (
 	phaseEnd     = "end"     // marks the end of the request
 )
 
-// phasesPerRequest is the number of phases of a request that succeeds at its first attempt.
-const phasesPerRequest = 7
+// typicalPhasesPerRequest is the number of phases of a request that succeeds at its first attempt.
+const typicalPhasesPerRequest = 7
 
 // timeline divides the duration of a request into phases, for metrics and traces.
 type timeline struct {
@@ -38,7 +38,7 @@ type phase struct {
 }
 
 func newTimeline(arrival time.Time) timeline {
-	t := timeline{arrival: arrival, phases: make([]phase, 0, phasesPerRequest)}
+	t := timeline{arrival: arrival, phases: make([]phase, 0, typicalPhasesPerRequest)}
 	t.startPhaseAt(phasePrepare, 0)
 	return t
 }
@@ -69,6 +69,6 @@ func (t *timeline) endAttempt(result *accounting.Result) {
 	t.startPhase(phaseJournal)
 }
 
-// endMarker returns the last entry in the timeline of a finished request. Its offset is the request's total
+// finalPhase returns the last entry in the timeline of a finished request. Its offset is the request's total
 // duration.
-func (t *timeline) endMarker() phase { return t.phases[len(t.phases)-1] }
+func (t *timeline) finalPhase() phase { return t.phases[len(t.phases)-1] }

@@ -32,7 +32,7 @@ func (req *request) propagateTrace(t *target) {
 // addresses or provider messages.
 func (req *request) buildTrace() control.Trace {
 	unixNano := func(offset time.Duration) int64 { return req.arrival.UnixNano() + int64(offset) }
-	r, end := &req.receipt, req.timeline.endMarker()
+	r, end := &req.receipt, req.timeline.finalPhase()
 	root := control.Span{
 		Name:   "worker",
 		ID:     end.spanID,
@@ -45,7 +45,7 @@ func (req *request) buildTrace() control.Trace {
 			"bulkhead.env":        r.Env,
 			"bulkhead.key.id":     r.Key,
 			"bulkhead.route":      r.Model,
-			"error.type":          errorType(bulkhead.Code(r.Code)),
+			"error.type":          otelErrorType(bulkhead.Code(r.Code)),
 		},
 	}
 	if req.out.failedAfterHeader && !req.in.GatewayTrace.Sampled {
@@ -62,7 +62,7 @@ func (req *request) buildTrace() control.Trace {
 			// On a wildcard route, the client chose the model name, so it may contain personal data and must be
 			// redacted.
 			model := req.configView.RedactTag(r.Project, r.Env, r.Account, p.target.spec.Model)
-			span.Name = operationName(req.in.Endpoint) + " " + model
+			span.Name = otelOperationName(req.in.Endpoint) + " " + model
 			span.Attributes = req.attemptAttributes(p, model)
 
 			if firstToken := p.result.FirstByte; r.Stream && firstToken > p.offset {
@@ -82,7 +82,7 @@ func (req *request) buildTrace() control.Trace {
 func (req *request) attemptAttributes(attempt phase, model string) map[string]any {
 	usage := cmp.Or(attempt.result.Usage, &bulkhead.Usage{})
 	attributes := map[string]any{
-		"gen_ai.operation.name":                    operationName(req.in.Endpoint),
+		"gen_ai.operation.name":                    otelOperationName(req.in.Endpoint),
 		"gen_ai.provider.name":                     otelProviderName(attempt.target.provider),
 		"gen_ai.request.model":                     model,
 		"gen_ai.usage.input_tokens":                usage.InputTokens(),
@@ -91,33 +91,33 @@ func (req *request) attemptAttributes(attempt phase, model string) map[string]an
 		"gen_ai.usage.cache_read.input_tokens":     usage.CacheRead,
 		"gen_ai.usage.cache_creation.input_tokens": usage.CacheWrite + usage.CacheWriteHour,
 		"bulkhead.provider":                        attempt.target.spec.Provider,
-		"error.type":                               errorType(attempt.result.Code),
+		"error.type":                               otelErrorType(attempt.result.Code),
 	}
 	if content := attempt.result.Content; content != nil && req.configView.TracesContent(req.key) {
-		attributes["bulkhead.prompt"] = req.contentAttribute(content.Prompt)
-		attributes["bulkhead.reply"] = req.contentAttribute(content.Response)
+		attributes["bulkhead.prompt"] = req.redactedSpanAttribute(content.Prompt)
+		attributes["bulkhead.reply"] = req.redactedSpanAttribute(content.Response)
 	}
 	return attributes
 }
 
-// contentAttribute returns a logged text as a span attribute. It also redacts the values that
+// redactedSpanAttribute returns a logged text as a span attribute. It also redacts the values that
 // policies only flag or that appear only in the response, because traces leave the tenant.
-func (req *request) contentAttribute(text string) string {
+func (req *request) redactedSpanAttribute(text string) string {
 	text = req.configView.RedactTag(req.key.Project, req.key.Env, req.key.Account, text)
 	return text[:min(len(text), control.MaxAttribute)]
 }
 
-// errorType returns the value of the attribute error.type for code. Codes that a provider defined
+// otelErrorType returns the value of the attribute error.type for code. Codes that a provider defined
 // become "_OTHER", which keeps the number of values bounded.
-func errorType(code bulkhead.Code) string {
+func otelErrorType(code bulkhead.Code) string {
 	if code != "" && code.Message() == "" {
 		return "_OTHER"
 	}
 	return string(code)
 }
 
-// operationName returns the value of the attribute gen_ai.operation.name for an endpoint.
-func operationName(endpoint bulkhead.Endpoint) string {
+// otelOperationName returns the value of the attribute gen_ai.operation.name for an endpoint.
+func otelOperationName(endpoint bulkhead.Endpoint) string {
 	switch endpoint {
 	case bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses:
 		return "chat"

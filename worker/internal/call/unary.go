@@ -23,10 +23,10 @@ const (
 	// passThroughThresholdBytes is the size above which a response is passed on as it arrives, provided that
 	// it needs no changes.
 	passThroughThresholdBytes = 1 << 20
-	// maxBufferedBytes is the size of the largest response that is buffered in order to change it.
-	maxBufferedBytes = 32 << 20
-	// maxErrorBytes is how much of a provider's error response is read.
-	maxErrorBytes = 64 << 10
+	// maxBufferedResponseBytes is the size of the largest response that is buffered in order to change it.
+	maxBufferedResponseBytes = 32 << 20
+	// maxErrorResponseBytes is how much of a provider's error response is read.
+	maxErrorResponseBytes = 64 << 10
 )
 
 // unaryHandler is the responseHandler for everything but a stream of generated text. It normally buffers the whole
@@ -35,12 +35,12 @@ const (
 type unaryHandler struct {
 	req        *request
 	dispatcher *dispatcher
-	exchange   *exchange
+	exchange   *upstreamExchange
 
 	// mediaType is the content type of raw media, and empty for JSON.
 	mediaType     string
 	eventSplitter *sse.Splitter          // set if the raw media is an event stream
-	document      convert.Document       // finds the end of a JSON response
+	jsonScanner   convert.Document       // finds the end of a JSON response
 	base64Encoder *convert.Base64Encoder // set if embeddings must be converted to base64
 
 	unsent         []byte // the bytes that the client has not received yet
@@ -51,12 +51,12 @@ type unaryHandler struct {
 	undeliveredResponseUsage *meteredUsage
 }
 
-func newUnaryHandler(x *exchange) *unaryHandler {
+func newUnaryHandler(x *upstreamExchange) *unaryHandler {
 	h := &unaryHandler{req: x.req, dispatcher: x.dispatcher, exchange: x}
-	if x.dispatcher.wantsBase64 && h.isSuccess() {
+	if x.dispatcher.wantsBase64Embeddings && h.isSuccess() {
 		h.base64Encoder = new(convert.Base64Encoder)
 	}
-	if x.isRawMedia() {
+	if x.isUnparsedMediaResponse() {
 		h.mediaType = x.header.Get("Content-Type")
 		if strings.HasPrefix(h.mediaType, "text/event-stream") {
 			h.eventSplitter = new(sse.Splitter)
@@ -77,20 +77,20 @@ func (h *unaryHandler) write(ctx context.Context, data []byte) error {
 	if h.base64Encoder != nil {
 		data = h.base64Encoder.Feed(data)
 	}
-	n, complete := h.document.Feed(data)
+	n, complete := h.jsonScanner.Feed(data)
 	data = data[:n]
 	h.sizeBytes += n
 
-	if !h.isSuccess() && h.sizeBytes > maxErrorBytes {
-		h.unsent = append(h.unsent, data[:maxErrorBytes-len(h.unsent)]...)
+	if !h.isSuccess() && h.sizeBytes > maxErrorResponseBytes {
+		h.unsent = append(h.unsent, data[:maxErrorResponseBytes-len(h.unsent)]...)
 		return errResponseComplete
 	}
 	if h.sizeBytes > passThroughThresholdBytes && !complete {
 		if h.canPassThrough() {
 			return h.passThrough(data)
 		}
-		if h.sizeBytes > maxBufferedBytes {
-			return errTooLarge
+		if h.sizeBytes > maxBufferedResponseBytes {
+			return errResponseTooLarge
 		}
 	}
 
@@ -110,7 +110,7 @@ func (h *unaryHandler) write(ctx context.Context, data []byte) error {
 
 // canPassThrough reports whether the client gets the JSON response exactly as the provider sends it.
 func (h *unaryHandler) canPassThrough() bool {
-	needsUnmasking := h.req.masking.InspectsResponses() && h.req.body.summary.Outputs() > 0
+	needsUnmasking := h.req.maskingSession.InspectsResponses() && h.req.body.summary.Outputs() > 0
 	return h.exchange.target.upstreamRequest.Verbatim && h.dispatcher.stream == nil && !h.req.usesResponsesAPI() && !needsUnmasking
 }
 
@@ -146,8 +146,8 @@ func (h *unaryHandler) passThrough(data []byte) error {
 			h.unsent = nil
 			// The body is not kept, so the adapter will read the token usage from an outline, which is a
 			// shortened copy of the JSON.
-			h.document = convert.Document{KeepOutline: true}
-			h.document.Feed(data)
+			h.jsonScanner = convert.Document{KeepOutline: true}
+			h.jsonScanner.Feed(data)
 		}
 		h.passingThrough = true
 		h.exchange.markResponseStarted()
@@ -168,7 +168,7 @@ func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
 	if transferErr != nil && h.isSuccess() { // for an error response, the status is enough
 		return transferErr
 	}
-	if blocked := blockPageFailure(x.status, x.header); blocked != nil {
+	if blocked := failureIfWebFilterPage(x.status, x.header); blocked != nil {
 		return &providerError{blocked, x.status}
 	}
 
@@ -218,7 +218,7 @@ func (h *unaryHandler) parsableBody() []byte {
 	case h.mediaType != "":
 		return []byte("{}")
 	case h.passingThrough:
-		return h.document.Outline()
+		return h.jsonScanner.Outline()
 	}
 	return h.unsent
 }
@@ -239,7 +239,7 @@ func (h *unaryHandler) clientBody(translated *provider.Response) (body []byte, e
 	isBufferedJSON := !h.passingThrough && h.mediaType == ""
 	if isBufferedJSON && req.in.Endpoint != bulkhead.Embeddings {
 		req.transcript.AddMasked(body, false)
-		body, err = req.masking.UnmaskResponse(body)
+		body, err = req.maskingSession.UnmaskResponse(body)
 		if err != nil {
 			return nil, err
 		}
@@ -256,9 +256,9 @@ func (h *unaryHandler) clientBody(translated *provider.Response) (body []byte, e
 	return body, nil
 }
 
-// blockPageFailure returns a failure if the response is an HTML page that denies access, and nil
+// failureIfWebFilterPage returns a failure if the response is an HTML page that denies access, and nil
 // otherwise. Provider APIs never send such pages, but proxies and web filters do.
-func blockPageFailure(status int, header http.Header) *provider.Failure {
+func failureIfWebFilterPage(status int, header http.Header) *provider.Failure {
 	denied := status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusProxyAuthRequired
 	if !denied || !strings.HasPrefix(strings.ToLower(header.Get("Content-Type")), "text/html") {
 		return nil

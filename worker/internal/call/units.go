@@ -6,24 +6,24 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// tokensPerUnit holds the most tokens that one image, second of audio or character takes on a model
+// maxTokensPerMediaUnit holds the most tokens that one image, second of audio or character takes on a model
 // that is priced by tokens. The figures are those of OpenAI's gpt-image-1 in high quality,
 // gpt-4o-transcribe and gpt-4o-mini-tts (platform.openai.com/docs/pricing and the guides).
-var tokensPerUnit = [bulkhead.NumClasses]bulkhead.Usage{
+var maxTokensPerMediaUnit = [bulkhead.NumClasses]bulkhead.Usage{
 	bulkhead.ClassImages:       {ImageOutput: 6240},
 	bulkhead.ClassAudioSeconds: {AudioInput: 10, Output: 8},
 	bulkhead.ClassCharacters:   {AudioOutput: 2},
 }
 
-// maxAudioDurationFactor is how many times longer than the scanner's estimate an audio file may be. Speech
+// audioDurationSafetyFactor is how many times longer than the scanner's estimate an audio file may be. Speech
 // can be compressed to about 1,000 bytes per second.
-const maxAudioDurationFactor = 8
+const audioDurationSafetyFactor = 8
 
 // maxNonTokenUnits returns the most non-token billing units (images, seconds of audio or characters, depending on
 // the endpoint) that the request can be charged for.
 func (req *request) maxNonTokenUnits() int64 {
 	if req.endpointSpec.Unit == bulkhead.ClassAudioSeconds {
-		return req.body.summary.Units * maxAudioDurationFactor
+		return req.body.summary.Units * audioDurationSafetyFactor
 	}
 	return req.body.summary.Units
 }
@@ -64,7 +64,7 @@ func (req *request) usageForUnits(t *target, n int64) (usage bulkhead.Usage) {
 		return usage
 	}
 
-	usage = tokensPerUnit[unit]
+	usage = maxTokensPerMediaUnit[unit]
 	for class := range bulkhead.Class(bulkhead.NumClasses) {
 		*usage.Counter(class) *= n
 	}

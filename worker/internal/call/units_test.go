@@ -30,16 +30,16 @@ func multipartForm(fields map[string]string, file int) (body, mediaType string) 
 	return b.String(), w.FormDataContentType()
 }
 
-// withPriceFor prices one usage class of the main provider's model at 1000 per unit, and all other
+// withPriceForUsageClass prices one usage class of the main provider's model at 1000 per unit, and all other
 // classes at zero.
-func withPriceFor(class bulkhead.Class) func(*control.TenantConfig) {
+func withPriceForUsageClass(class bulkhead.Class) func(*control.TenantConfig) {
 	return func(cfg *control.TenantConfig) {
 		cfg.Prices.Entries[0].Rates = bulkhead.Rates{}
 		cfg.Prices.Entries[0].Rates[class] = 1000
 	}
 }
 
-func TestEachEndpointIsBilledInItsOwnUnit(t *testing.T) {
+func TestEndpointsAreBilledPerImageSecondOrCharacterAsAppropriate(t *testing.T) {
 	audio, kind := multipartForm(map[string]string{"model": "solo"}, 80_000)
 	const speech = `{"model":"solo","input":"Grüße\n","voice":"alloy"}`
 	for _, tc := range []struct {
@@ -68,7 +68,7 @@ func TestEachEndpointIsBilledInItsOwnUnit(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			asked := new(requestRecorder)
-			f := newFixture(t, fixtureOptions{editTenant: withPriceFor(tc.class), main: asked.wrap(func(w http.ResponseWriter, _ *http.Request) {
+			f := newFixture(t, fixtureOptions{editTenant: withPriceForUsageClass(tc.class), main: asked.wrap(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", tc.answerKind)
 				_, _ = io.WriteString(w, tc.answer)
 			})})
@@ -96,13 +96,13 @@ func (jsonAudioAdapter) Response(_ context.Context, _ *provider.Call, r *provide
 }
 
 func TestAdapterSetsResponseContentType(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, `{"sound":"RIFF"}`), adapters: map[string]provider.Adapter{"openai": jsonAudioAdapter{openai.New()}}})
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, `{"sound":"RIFF"}`), adapters: map[string]provider.Adapter{"openai": jsonAudioAdapter{openai.New()}}})
 	if resp := f.do(testRequest{endpoint: "audio/speech", body: `{"model":"solo","input":"hi"}`}); resp.status != 200 || resp.body != "RIFF" || resp.header.Get("Content-Type") != "audio/wav" {
 		t.Errorf("%d %s %q", resp.status, resp.header.Get("Content-Type"), resp.body)
 	}
 }
 
-func TestNonTokenUnitsAreReservedAgainstTheBudget(t *testing.T) {
+func TestCostOfImagesAudioAndCharactersIsReservedAgainstTheBudget(t *testing.T) {
 	// The worker assumes that a file of this size holds at most 88 seconds of audio.
 	audio, kind := multipartForm(map[string]string{"model": "solo"}, 80_000)
 	budget := bulkhead.Money(10_000)
@@ -118,7 +118,7 @@ func TestNonTokenUnitsAreReservedAgainstTheBudget(t *testing.T) {
 		{"audio/transcriptions", audio, kind, bulkhead.ClassAudioSeconds, "daily_cost_exceeded"},
 		{"images/edits", `{"model":"unpriced","prompt":"a"}`, "", bulkhead.ClassImages, "model_unpriced"},
 	} {
-		f := newFixture(t, fixtureOptions{main: reply(200, `{"data":[]}`), editTenant: withPriceFor(tc.class), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}})
+		f := newFixture(t, fixtureOptions{main: providerReplying(200, `{"data":[]}`), editTenant: withPriceForUsageClass(tc.class), limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}}})
 		if resp := f.do(testRequest{endpoint: tc.endpoint, body: tc.body, header: map[string]string{"Content-Type": tc.kind}}); resp.errorCode() != tc.code {
 			t.Errorf("%s %.80s: %d %s, want %q", tc.endpoint, tc.body, resp.status, resp.body, tc.code)
 		}
@@ -128,7 +128,7 @@ func TestNonTokenUnitsAreReservedAgainstTheBudget(t *testing.T) {
 // An Azure client names the model in the path.
 func TestMultipartFormsAreValidatedLikeJSON(t *testing.T) {
 	asked := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{main: asked.wrap(reply(200, `{}`))})
+	f := newFixture(t, fixtureOptions{main: asked.wrap(providerReplying(200, `{}`))})
 	for i, tc := range []struct {
 		path   string
 		fields map[string]string

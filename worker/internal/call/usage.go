@@ -51,7 +51,7 @@ func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect boo
 	}
 	processedPrompt := usage.estimated || usage.counts.OutputTokens() > 0 || !generatesText
 	if processedPrompt && usage.counts.InputTokens() == 0 {
-		usage.counts.Input = req.caller.estimator.Estimate(t.prompt)
+		usage.counts.Input = req.caller.tokenEstimator.Estimate(t.prompt)
 		usage.estimated = true
 	}
 	return usage
@@ -62,7 +62,7 @@ func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect boo
 // reasoning, it also reserves those tokens as far as the tenant's limits allow.
 func (d *dispatcher) applyUsageReport(t *target, reported *bulkhead.Usage) {
 	inputTokens := reported.InputTokens()
-	d.req.caller.estimator.Observe(t.prompt, inputTokens, time.Now())
+	d.req.caller.tokenEstimator.Observe(t.prompt, inputTokens, time.Now())
 	if d.admission.Bounded() {
 		d.admission.TryExtend(reported.OutputTokens())
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// reportingUsage returns a provider that reports the token counts from next, in a stream if one is
+// providerReportingUsage returns a provider that reports the token counts from next, in a stream if one is
 // requested.
-func reportingUsage(next func() (in, out int)) http.HandlerFunc {
+func providerReportingUsage(next func() (in, out int)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		in, out := next()
@@ -22,17 +22,17 @@ func reportingUsage(next func() (in, out int)) http.HandlerFunc {
 		if strings.Contains(string(body), `"stream":true`) {
 			streamEvents(textEvent("hello"), finishEvent, `data: {"choices":[],"usage":`+report+"}\n\n", doneEvent)(w, r)
 		} else {
-			reply(200, completion(report))(w, r)
+			providerReplying(200, chatCompletionJSON(report))(w, r)
 		}
 	}
 }
 
 // A provider may add a long prompt of its own. The cost must not depend on whether there are limits.
-func TestUsageAboveTheReservationIsChargedInFull(t *testing.T) {
+func TestUsageAboveTheTokensReservedInAdvanceIsChargedInFull(t *testing.T) {
 	money := bulkhead.Money(1_000_000)
 	for _, body := range []string{chatBody, streamBody, strings.Replace(chatBody, `"max_tokens":50`, `"temperature":0`, 1)} {
 		for _, limits := range []*manifest.Limits{nil, tokensPerDay(1_000_000), {Monthly: &manifest.Window{Cost: &money}}} {
-			f := newFixture(t, fixtureOptions{limits: limits, main: reportingUsage(func() (int, int) { return 12_000, 10 })})
+			f := newFixture(t, fixtureOptions{limits: limits, main: providerReportingUsage(func() (int, int) { return 12_000, 10 })})
 			resp := f.do(testRequest{body: body})
 			if r := f.lastReceipt(1); resp.status != 200 || r.Usage != (bulkhead.Usage{Input: 12_000, Output: 10}) || r.Cost != 12_020 || r.Suspect || r.Estimated {
 				t.Errorf("%s, limits %v: client %d, receipt %s for %d", body, limits != nil, resp.status, describeReceipt(r), r.Cost)
@@ -56,7 +56,7 @@ func TestUnexpectedlyExpensiveRequestsOvershootLimitByAtMostOneRequest(t *testin
 	} {
 		var mu sync.Mutex
 		calls := 0
-		f := newFixture(t, fixtureOptions{editTenant: withPermission("web_search", manifest.Allow), limits: tokensPerDay(limit), main: reportingUsage(func() (int, int) {
+		f := newFixture(t, fixtureOptions{editTenant: withRoutePermission("web_search", manifest.Allow), limits: tokensPerDay(limit), main: providerReportingUsage(func() (int, int) {
 			mu.Lock()
 			defer mu.Unlock()
 			calls++

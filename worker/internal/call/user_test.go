@@ -16,9 +16,9 @@ import (
 
 var annUserID = control.UserID(sha256.Sum256([]byte("https://login.bank.example\x00ann")))
 
-// userMeta returns the metadata of a request by the signed-in user Ann, who acts as app/prod/bot with
+// signedInUserMetadata returns the metadata of a request by the signed-in user Ann, who acts as app/prod/bot with
 // a token that is valid for an hour. change, if not nil, edits the user.
-func userMeta(change func(*control.User)) control.RequestMeta {
+func signedInUserMetadata(change func(*control.User)) control.RequestMeta {
 	m := &control.User{Project: "app", Env: "prod", Account: "bot", Owner: "ann@bank.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	if change != nil {
 		change(m)
@@ -26,8 +26,8 @@ func userMeta(change func(*control.User)) control.RequestMeta {
 	return control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: annUserID, User: m}
 }
 
-// doAs is like do but sends the given request metadata.
-func (f *fixture) doAs(meta control.RequestMeta, req testRequest) testResponse {
+// doWithMetadata is like do but sends the given request metadata.
+func (f *fixture) doWithMetadata(meta control.RequestMeta, req testRequest) testResponse {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -56,8 +56,8 @@ func allowPersonalKeys(cfg *control.TenantConfig) {
 }
 
 func TestSignedInUsersRequestIsAttributedToUserProjectAndEnvironment(t *testing.T) {
-	f := newFixture(t, fixtureOptions{editTenant: allowPersonalKeys, main: reply(200, completion(goodUsage))})
-	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 200 {
+	f := newFixture(t, fixtureOptions{editTenant: allowPersonalKeys, main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
+	if resp := f.doWithMetadata(signedInUserMetadata(nil), testRequest{body: chatBody}); resp.status != 200 {
 		t.Fatalf("%d %s", resp.status, resp.body)
 	}
 	r := f.lastReceipt(1)
@@ -65,20 +65,20 @@ func TestSignedInUsersRequestIsAttributedToUserProjectAndEnvironment(t *testing.
 		r.Project != "app" || r.Env != "prod" || r.Account != "bot" || r.Usage.InputTokens() != 5 {
 		t.Errorf("receipt %+v", r)
 	}
-	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody, header: map[string]string{control.HeaderUser: "bob@bank.example"}}); resp.status != 200 {
+	if resp := f.doWithMetadata(signedInUserMetadata(nil), testRequest{body: chatBody, header: map[string]string{control.HeaderUser: "bob@bank.example"}}); resp.status != 200 {
 		t.Fatalf("%d %s", resp.status, resp.body)
 	}
 	if r := f.lastReceipt(2); r.User != "bob@bank.example" || r.KeyOwner != "ann@bank.example" {
 		t.Errorf("with a user tag: user %s, owner %s", r.User, r.KeyOwner)
 	}
-	if resp := f.doAs(userMeta(nil), testRequest{endpoint: "models"}); resp.status != 200 || !strings.Contains(resp.body, `"solo"`) {
+	if resp := f.doWithMetadata(signedInUserMetadata(nil), testRequest{endpoint: "models"}); resp.status != 200 || !strings.Contains(resp.body, `"solo"`) {
 		t.Errorf("models: %d %s", resp.status, resp.body)
 	}
 }
 
-func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
+func TestSignedInUserHasNoMoreRightsThanAPIKeyOfSameServiceAccount(t *testing.T) {
 	upstream := new(requestRecorder)
-	f := newFixture(t, fixtureOptions{editTenant: allowPersonalKeys, main: upstream.wrap(reply(200, completion(goodUsage)))})
+	f := newFixture(t, fixtureOptions{editTenant: allowPersonalKeys, main: upstream.wrap(providerReplying(200, chatCompletionJSON(validUsageJSON)))})
 	n := 0
 	for name, row := range map[string]struct {
 		change     func(*control.User)
@@ -91,10 +91,10 @@ func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 		"no environment":    {func(m *control.User) { m.Env = "sandbox" }, chatBody, 403, "scope_not_found", false},
 		"no account":        {func(m *control.User) { m.Account = "people" }, chatBody, 403, "scope_not_found", false},
 		"expired":           {func(m *control.User) { m.ExpiresAt = time.Now().Add(-time.Second).UnixMilli() }, chatBody, 401, "invalid_token", true},
-		"environment model": {func(m *control.User) { m.Env = "test" }, fallbackBody, 403, "model_not_allowed", true},
+		"environment model": {func(m *control.User) { m.Env = "test" }, chatBodyWithFallback, 403, "model_not_allowed", true},
 	} {
 		n++
-		resp := f.doAs(userMeta(row.change), testRequest{body: row.body})
+		resp := f.doWithMetadata(signedInUserMetadata(row.change), testRequest{body: row.body})
 		if resp.status != row.status || resp.errorCode() != row.code {
 			t.Errorf("%s: %d %s", name, resp.status, resp.body)
 		}
@@ -108,26 +108,26 @@ func TestUserHasNoMoreRightsThanAKeyOfTheSameScope(t *testing.T) {
 	}
 }
 
-func TestUsersAndKeysShareTheAccountLimit(t *testing.T) {
+func TestSignedInUsersAndAPIKeysShareTheirServiceAccountsLimit(t *testing.T) {
 	two := int64(2)
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage)), editTenant: func(cfg *control.TenantConfig) {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) {
 		allowPersonalKeys(cfg)
 		cfg.Accounts[0].Spec.Limits = &manifest.Limits{Daily: &manifest.Window{Requests: &two}}
 	}})
 	if resp := f.do(testRequest{body: chatBody}); resp.status != 200 {
 		t.Fatalf("%d %s", resp.status, resp.body)
 	}
-	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 200 {
+	if resp := f.doWithMetadata(signedInUserMetadata(nil), testRequest{body: chatBody}); resp.status != 200 {
 		t.Fatalf("%d %s", resp.status, resp.body)
 	}
-	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 429 {
+	if resp := f.doWithMetadata(signedInUserMetadata(nil), testRequest{body: chatBody}); resp.status != 429 {
 		t.Errorf("the third request: %d %s", resp.status, resp.body)
 	}
 }
 
 func TestProductionEnvironmentRefusesSignedInUsersByDefault(t *testing.T) {
-	f := newFixture(t, fixtureOptions{main: reply(200, completion(goodUsage))})
-	if resp := f.doAs(userMeta(nil), testRequest{body: chatBody}); resp.status != 403 || resp.errorCode() != "personal_key_not_allowed" {
+	f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON))})
+	if resp := f.doWithMetadata(signedInUserMetadata(nil), testRequest{body: chatBody}); resp.status != 403 || resp.errorCode() != "personal_key_not_allowed" {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 }
@@ -138,14 +138,14 @@ func TestRequestMixingUserIdentityAndAPIKeyIDIsRefused(t *testing.T) {
 		allowPersonalKeys(cfg)
 		cfg.Keys = append(cfg.Keys, control.Key{ID: annUserID, Project: "app", Env: "prod", Account: "bot", Owner: "o"})
 	}})
-	meta := userMeta(nil)
+	meta := signedInUserMetadata(nil)
 	meta.Key = "key_bot"
-	if resp := f.doAs(meta, testRequest{body: chatBody}); resp.status != 500 {
+	if resp := f.doWithMetadata(meta, testRequest{body: chatBody}); resp.status != 500 {
 		t.Errorf("a key ID with user details: %d %s", resp.status, resp.body)
 	}
-	meta = userMeta(nil)
+	meta = signedInUserMetadata(nil)
 	meta.User = nil
-	if resp := f.doAs(meta, testRequest{body: chatBody}); resp.status != 500 {
+	if resp := f.doWithMetadata(meta, testRequest{body: chatBody}); resp.status != 500 {
 		t.Errorf("a user ID without user details: %d %s", resp.status, resp.body)
 	}
 }

@@ -32,9 +32,9 @@ func idleTimeout(p *control.Provider, stream bool) time.Duration {
 	return cmp.Or(p.Timeout, unaryIdleTimeout) + p.ColdStart
 }
 
-// watchdog cancels an upstream request that misses its deadline, or whose provider is idle for too long before the
+// upstreamWatchdog cancels an upstream request that misses its deadline, or whose provider is idle for too long before the
 // response headers or between two reads. Changes to its fields take effect at the next call of its restart method.
-type watchdog struct {
+type upstreamWatchdog struct {
 	timer       *time.Timer
 	idleTimeout time.Duration
 	deadline    time.Time // zero if there is none
@@ -45,27 +45,27 @@ type watchdog struct {
 }
 
 // newWatchdog returns a running watchdog that calls cancel with errUpstreamTimeout.
-func newWatchdog(cancel context.CancelCauseFunc, idleTimeout time.Duration, deadline time.Time) *watchdog {
-	w := &watchdog{idleTimeout: idleTimeout, deadline: deadline, lastDataAt: time.Now()}
+func newWatchdog(cancel context.CancelCauseFunc, idleTimeout time.Duration, deadline time.Time) *upstreamWatchdog {
+	w := &upstreamWatchdog{idleTimeout: idleTimeout, deadline: deadline, lastDataAt: time.Now()}
 	w.timer = time.AfterFunc(w.timeout(), func() { cancel(errUpstreamTimeout) })
 	return w
 }
 
-func (w *watchdog) restart() { w.timer.Reset(w.timeout()) }
+func (w *upstreamWatchdog) restart() { w.timer.Reset(w.timeout()) }
 
-func (w *watchdog) stop() { w.timer.Stop() }
+func (w *upstreamWatchdog) stop() { w.timer.Stop() }
 
 // recordData notes that the provider has sent data. Server-sent event comments and whitespace do not count as
 // data, so they can keep a request alive for no longer than unaryIdleTimeout.
-func (w *watchdog) recordData(data []byte) {
+func (w *upstreamWatchdog) recordData(data []byte) {
 	data = trimLeadingSpace(data)
-	if len(data) > 0 && (data[0] != ':' || bytes.Contains(data, dataField)) {
+	if len(data) > 0 && (data[0] != ':' || bytes.Contains(data, sseDataPrefix)) {
 		w.lastDataAt = time.Now()
 	}
 }
 
 // timeout returns how long the provider has, from now, to send more data before its request is canceled.
-func (w *watchdog) timeout() time.Duration {
+func (w *upstreamWatchdog) timeout() time.Duration {
 	commentsOnly := max(w.idleTimeout, unaryIdleTimeout) - time.Since(w.lastDataAt)
 	timeout := min(w.idleTimeout, commentsOnly)
 	if w.streamMayBeComplete {
@@ -77,6 +77,6 @@ func (w *watchdog) timeout() time.Duration {
 	return timeout
 }
 
-func (w *watchdog) isPastDeadline() bool {
+func (w *upstreamWatchdog) isPastDeadline() bool {
 	return !w.deadline.IsZero() && !time.Now().Before(w.deadline)
 }

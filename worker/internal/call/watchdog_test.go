@@ -13,24 +13,24 @@ import (
 // slowBody is a streamed response body of three chunks. It sends a number of server-sent event comments before
 // each chunk, and pauses before every read.
 type slowBody struct {
-	pause            time.Duration
-	commentsPerChunk int
-	reads            int
+	pause               time.Duration
+	sseCommentsPerChunk int
+	reads               int
 }
 
 func (b *slowBody) Read(p []byte) (int, error) {
 	time.Sleep(b.pause)
 	b.reads++
 	switch {
-	case b.reads > 3*(b.commentsPerChunk+1):
+	case b.reads > 3*(b.sseCommentsPerChunk+1):
 		return 0, io.EOF
-	case b.reads%(b.commentsPerChunk+1) > 0:
+	case b.reads%(b.sseCommentsPerChunk+1) > 0:
 		return copy(p, "\n: ping\n\n"), nil
 	}
 	return copy(p, "chunk"), nil
 }
 
-func TestWatchdogMeasuresOnlyProviderIdleTime(t *testing.T) {
+func TestIdleTimeoutCountsOnlyTimeSpentWaitingForProvider(t *testing.T) {
 	const idle = time.Minute
 	for _, tc := range []struct {
 		name                       string
@@ -54,7 +54,7 @@ func TestWatchdogMeasuresOnlyProviderIdleTime(t *testing.T) {
 				w.streamMayBeComplete = tc.mayBeComplete
 
 				chunks := 0
-				body := &slowBody{pause: tc.providerPause, commentsPerChunk: tc.comments}
+				body := &slowBody{pause: tc.providerPause, sseCommentsPerChunk: tc.comments}
 				transferErr, err := copyBody(ctx, body, w, func(ctx context.Context, data []byte) error {
 					time.Sleep(tc.clientPause)
 					chunks += bytes.Count(data, []byte("chunk"))

@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// maxAPIKeywordBytes is the maximum length of a JSON member name, role or type that counts as API syntax and is
+// maxAPISyntaxWordBytes is the maximum length of a JSON member name, role or type that counts as API syntax and is
 // therefore not sent to the moderation service.
-const maxAPIKeywordBytes = 32
+const maxAPISyntaxWordBytes = 32
 
 // ErrCheckFailed marks a failure of the service behind an external check. Only such failures are
 // subject to the policy's on_failure setting.
@@ -81,7 +81,7 @@ func requestModerationVerdict(req Request, p *control.Policy, checker *control.P
 func moderationRequest(req Request, p *control.Policy) []byte {
 	var texts []string
 	pii.EachText(req.Body, req.FormType, func(text, field string) {
-		if !isAPIKeyword(text, field) {
+		if !isAPISyntaxWord(text, field) {
 			texts = append(texts, req.View.RedactForCheck(req.Key, p, text, field))
 		}
 	})
@@ -89,11 +89,11 @@ func moderationRequest(req Request, p *control.Policy) []byte {
 	return []byte(`{"input":` + input + `,"model":` + rawjson.Quote(p.Spec.Check.ModelName()) + `}`)
 }
 
-// isAPIKeyword reports whether text belongs to the API's syntax rather than to the prompt: a short
+// isAPISyntaxWord reports whether text belongs to the API's syntax rather than to the prompt: a short
 // lowercase member name (for which field is empty), role or type.
-func isAPIKeyword(text, field string) bool {
+func isAPISyntaxWord(text, field string) bool {
 	if field != "" && field != "role" && field != "type" {
 		return false
 	}
-	return len(text) <= maxAPIKeywordBytes && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789_") == ""
+	return len(text) <= maxAPISyntaxWordBytes && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789_") == ""
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
-// conversationFields lists the JSON members whose text is subject to language restrictions.
-var conversationFields = []string{"content", "text", "input", "prompt", "query", "system", "instructions"}
+// conversationTextFields lists the JSON members whose text is subject to language restrictions.
+var conversationTextFields = []string{"content", "text", "input", "prompt", "query", "system", "instructions"}
 
 // Report describes failures of the moderation services that checked a request, for the request log.
 type Report struct {
@@ -82,7 +82,7 @@ func hasTokenIDs(body []byte, field string) (found bool) {
 // hasDisallowedLanguage reports whether a text of the conversation is in none of the allowed languages.
 func hasDisallowedLanguage(req Request, allowed []string) (found bool) {
 	pii.EachText(req.Body, req.FormType, func(text, field string) {
-		if !found && slices.Contains(conversationFields, field) {
+		if !found && slices.Contains(conversationTextFields, field) {
 			found = pii.IsDisallowedLanguage(text, allowed)
 		}
 	})

@@ -7,11 +7,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// documentedFields is the read-only set of request fields in the published APIs as of December
+// documentedRequestFields is the read-only set of request fields in the published APIs as of December
 // 2026. The groups are OpenAI, Anthropic, reranking, and the sampling and formatting options of
 // other servers. Fields that reach beyond the request (its priority or ID, or a server's templates
 // and caches) are left out on purpose. The route permission unknown_fields governs all other fields.
-var documentedFields = wordSet(`
+var documentedRequestFields = wordSet(`
 audio background best_of chunking_strategy client_metadata context_management conversation dimensions echo
 encoding_format file frequency_penalty function_call functions image images include input input_fidelity
 instructions known_speaker_names known_speaker_references language logit_bias logprobs mask
@@ -51,29 +51,29 @@ func wordSet(words string) map[string]bool {
 // provider contact an address or use another model, tool or tier. Routes strip such fields by default.
 const riskyUnknownFieldsPermission = manifest.UnknownFields + "_beyond"
 
-// riskyFieldNameWords are the parts of a field name that suggest other models, tools, hosts or tiers.
-const riskyFieldNameWords = `model|tool|server|plugin|search|url|host|endpoint|hook|callback|fallback|tier|priority`
+// providerFeatureNamePattern are the parts of a field name that suggest other models, tools, hosts or tiers.
+const providerFeatureNamePattern = `model|tool|server|plugin|search|url|host|endpoint|hook|callback|fallback|tier|priority`
 
-// optionalFeatures matches the features that a client may turn off without a permission. Hooks,
+// optionalFeaturePattern matches the features that a client may turn off without a permission. Hooks,
 // callbacks and plugins are not among them, because a provider's own guardrails may run in those.
-const optionalFeatures = `(?:fallbacks?|tools?|(?:web[_-]?)?search)`
+const optionalFeaturePattern = `(?:fallbacks?|tools?|(?:web[_-]?)?search)`
 
 var (
-	// urlOrEscape matches a URL, and ASCII that is written as an escape sequence to evade matching.
-	urlOrEscape = regexp.MustCompile(`(?i)://|\\u00[2-7]`)
+	// urlOrEscapedASCIIRegexp matches a URL, and ASCII that is written as an escape sequence to evade matching.
+	urlOrEscapedASCIIRegexp = regexp.MustCompile(`(?i)://|\\u00[2-7]`)
 
-	// riskyMemberRegexp matches a JSON member whose name contains one of riskyFieldNameWords. It captures
+	// providerFeatureFieldRegexp matches a JSON member whose name contains one of providerFeatureNamePattern. It captures
 	// the name, and the value if that is a number, a boolean or null.
-	riskyMemberRegexp = regexp.MustCompile(`(?i)"([^"]*(?:` + riskyFieldNameWords + `)[^"]*)"\s*:\s*([\w.+-]*)`)
+	providerFeatureFieldRegexp = regexp.MustCompile(`(?i)"([^"]*(?:` + providerFeatureNamePattern + `)[^"]*)"\s*:\s*([\w.+-]*)`)
 
-	// offSwitchRegexp matches a name and a JSON literal, joined by a colon, that turn an optional feature
+	// featureDisablingFieldRegexp matches a name and a JSON literal, joined by a colon, that turn an optional feature
 	// off. It matches whole names, because a longer name can mean the opposite ("skip_tool_approval"),
 	// and because 0 can also be an index or the highest priority.
-	offSwitchRegexp = regexp.MustCompile(`(?i)^(?:` +
-		`(?:disable|no|skip)[_-]?` + optionalFeatures + `:true|` +
-		`(?:(?:allow|enable|use)[_-]?)?` + optionalFeatures + `:false|` +
-		optionalFeatures + `[_-]?(?:disabled:true|enabled:false)|` +
-		`max[_-]?` + optionalFeatures + `:0)$`)
+	featureDisablingFieldRegexp = regexp.MustCompile(`(?i)^(?:` +
+		`(?:disable|no|skip)[_-]?` + optionalFeaturePattern + `:true|` +
+		`(?:(?:allow|enable|use)[_-]?)?` + optionalFeaturePattern + `:false|` +
+		optionalFeaturePattern + `[_-]?(?:disabled:true|enabled:false)|` +
+		`max[_-]?` + optionalFeaturePattern + `:0)$`)
 )
 
 // mayEnableProviderFeature reports whether an undocumented field may make the provider contact an address
@@ -82,11 +82,11 @@ var (
 // restriction that the client asked for.
 func mayEnableProviderFeature(name string, value []byte) bool {
 	member := `"` + name + `":` + string(value)
-	if urlOrEscape.MatchString(member) {
+	if urlOrEscapedASCIIRegexp.MatchString(member) {
 		return true
 	}
 	for {
-		match := riskyMemberRegexp.FindStringSubmatchIndex(member)
+		match := providerFeatureFieldRegexp.FindStringSubmatchIndex(member)
 		if match == nil {
 			return false
 		}
@@ -100,5 +100,5 @@ func mayEnableProviderFeature(name string, value []byte) bool {
 // turnsFeatureOff reports whether a member with the given name and JSON literal disables a feature,
 // as "disable_fallbacks": true, "allow_fallbacks": false and "max_fallbacks": 0 do.
 func turnsFeatureOff(name, literal string) bool {
-	return literal == "null" || offSwitchRegexp.MatchString(name+":"+literal)
+	return literal == "null" || featureDisablingFieldRegexp.MatchString(name+":"+literal)
 }

@@ -17,8 +17,8 @@ import (
 // copies the body.
 const maxRemovedFields = 32
 
-// standardTiers lists the values of service_tier that need no permission.
-var standardTiers = []string{"auto", "default", "flex", "standard", "standard_only"}
+// standardServiceTiers lists the values of service_tier that need no permission.
+var standardServiceTiers = []string{"auto", "default", "flex", "standard", "standard_only"}
 
 // Filtered is the result of FilterFields.
 type Filtered struct {
@@ -38,10 +38,10 @@ func FilterFields(req Request) (Filtered, error) {
 			return Filtered{}, err
 		}
 		if !keep {
-			f.toRemove = append(f.toRemove, string(field.Key))
+			f.fieldsToRemove = append(f.fieldsToRemove, string(field.Key))
 		}
 	}
-	for _, name := range f.toRemove {
+	for _, name := range f.fieldsToRemove {
 		f.result.Body = rawjson.RemoveMember(f.result.Body, name)
 	}
 	return f.result, nil
@@ -49,9 +49,9 @@ func FilterFields(req Request) (Filtered, error) {
 
 // fieldFilter holds the state of one call of FilterFields.
 type fieldFilter struct {
-	req      Request
-	result   Filtered
-	toRemove []string // names of top-level fields
+	req            Request
+	result         Filtered
+	fieldsToRemove []string // names of top-level fields
 }
 
 // checkField reports whether a top-level field stays in the request.
@@ -69,35 +69,35 @@ func (f *fieldFilter) checkField(field scan.Field) (keep bool, err error) {
 	case "plugins": // OpenRouter
 		return f.applyPermission("plugins", "plugins")
 	case "service_tier":
-		return f.checkTier("service_tier", value)
+		return f.checkServiceTier("service_tier", value)
 	case "speed":
 		if value[0] != '"' { // a number is the speed of generated audio
 			return true, nil
 		}
-		return f.checkTier("speed", value) // Anthropic's fast mode
+		return f.checkServiceTier("speed", value) // Anthropic's fast mode
 	case "tools":
 		return f.filterTools(field)
 	case "models", "fallback", "fallbacks": // OpenRouter, Anthropic and LiteLLM
 		// A value such as true would let the provider choose fallback models that the key may not use.
 		if !mayContainModelNames(value) {
-			return f.checkUndocumented(string(field.Key), value)
+			return f.checkUndocumentedField(string(field.Key), value)
 		}
 		return true, f.checkModelList(string(field.Key), value)
 	}
 
-	if documentedFields[string(field.Key)] {
+	if documentedRequestFields[string(field.Key)] {
 		return true, nil
 	}
-	return f.checkUndocumented(string(field.Key), value)
+	return f.checkUndocumentedField(string(field.Key), value)
 }
 
-// checkUndocumented reports whether a field that no published API defines stays in the request.
-func (f *fieldFilter) checkUndocumented(name string, value []byte) (keep bool, err error) {
+// checkUndocumentedField reports whether a field that no published API defines stays in the request.
+func (f *fieldFilter) checkUndocumentedField(name string, value []byte) (keep bool, err error) {
 	mayBeFallback := strings.Contains(name, "fallback") && mayContainModelNames(value)
 	if mayBeFallback && value[0] == '[' { // such as LiteLLM's context_window_fallbacks
 		return true, f.checkModelList(name, value)
 	}
-	if len(f.toRemove) >= maxRemovedFields {
+	if len(f.fieldsToRemove) >= maxRemovedFields {
 		message := fmt.Sprintf("The request has more than %d unknown fields that the route strips. Remove them.", maxRemovedFields)
 		return false, bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam(name)
 	}
@@ -118,9 +118,9 @@ func mayContainModelNames(value []byte) bool {
 	return value[0] == '"' || value[0] == '[' || value[0] == '{'
 }
 
-// checkTier reports whether a field that selects a service tier stays in the request.
-func (f *fieldFilter) checkTier(name string, value []byte) (keep bool, err error) {
-	if tier, _ := rawjson.String(value); slices.Contains(standardTiers, tier) {
+// checkServiceTier reports whether a field that selects a service tier stays in the request.
+func (f *fieldFilter) checkServiceTier(name string, value []byte) (keep bool, err error) {
+	if tier, _ := rawjson.String(value); slices.Contains(standardServiceTiers, tier) {
 		return true, nil
 	}
 	return f.applyPermission(manifest.ServiceTier, name)
@@ -148,7 +148,7 @@ func (f *fieldFilter) filterTools(field scan.Field) (keep bool, err error) {
 
 	if len(kept) == 0 {
 		// Providers reject these fields in a request without tools.
-		f.toRemove = append(f.toRemove, "tool_choice", "parallel_tool_calls")
+		f.fieldsToRemove = append(f.fieldsToRemove, "tool_choice", "parallel_tool_calls")
 		return false, nil
 	}
 	if len(f.result.Stripped) > strippedBefore {

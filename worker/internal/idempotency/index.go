@@ -13,12 +13,12 @@ const (
 	// recordTTL is how long a key stays claimed after its request has ended.
 	recordTTL = 24 * time.Hour
 
-	// maxEndedRecords limits the number of records of ended requests. The oldest are evicted first.
-	maxEndedRecords = 1 << 16
+	// maxFinishedRequestRecords limits the number of records of ended requests. The oldest are evicted first.
+	maxFinishedRequestRecords = 1 << 16
 
-	// smallResponseBytes is the size up to which every response is stored. Larger responses share
+	// maxAlwaysStoredResponseBytes is the size up to which every response is stored. Larger responses share
 	// a budget, so that they cannot push all other records out of the journal.
-	smallResponseBytes = 16 << 10
+	maxAlwaysStoredResponseBytes = 16 << 10
 )
 
 // Record names the request that claimed a key, and locates its response in the journal. All fields
@@ -39,7 +39,7 @@ func (r *Record) RequestID() bulkhead.RequestID { return bulkhead.RequestID(r.Re
 // largeResponseBytes returns how many bytes the record's response counts against the storage budget for large
 // responses. Small responses count as 0.
 func (r *Record) largeResponseBytes() int64 {
-	if r.FirstSeq == 0 || r.Size <= smallResponseBytes {
+	if r.FirstSeq == 0 || r.Size <= maxAlwaysStoredResponseBytes {
 		return 0
 	}
 	return int64(r.Size)
@@ -53,10 +53,10 @@ type Index struct {
 	mu               sync.Mutex
 	byKey            map[Digest]*Record
 	runningByRequest map[bulkhead.RequestID]*Record
-	// endedRecords is ordered oldest first. It may hold records whose key was since claimed again.
-	endedRecords []*Record
-	// largeResponseBytes is the total size of the stored responses in endedRecords that are larger than
-	// smallResponseBytes.
+	// finishedRequestRecords is ordered oldest first. It may hold records whose key was since claimed again.
+	finishedRequestRecords []*Record
+	// largeResponseBytes is the total size of the stored responses in finishedRequestRecords that are larger than
+	// maxAlwaysStoredResponseBytes.
 	largeResponseBytes int64
 }
 
@@ -100,16 +100,16 @@ func errKeyInUse(runningFor time.Duration) error {
 	return err
 }
 
-// evictLocked drops the ended records that have expired or exceed maxEndedRecords.
+// evictLocked drops the ended records that have expired or exceed maxFinishedRequestRecords.
 func (x *Index) evictLocked(now time.Time) {
-	for len(x.endedRecords) > 0 {
-		oldest := x.endedRecords[0]
+	for len(x.finishedRequestRecords) > 0 {
+		oldest := x.finishedRequestRecords[0]
 		expired := now.Sub(time.UnixMilli(oldest.UpdatedAt)) > recordTTL
-		if !expired && len(x.endedRecords) <= maxEndedRecords {
+		if !expired && len(x.finishedRequestRecords) <= maxFinishedRequestRecords {
 			return
 		}
-		x.endedRecords[0] = nil
-		x.endedRecords = x.endedRecords[1:]
+		x.finishedRequestRecords[0] = nil
+		x.finishedRequestRecords = x.finishedRequestRecords[1:]
 		x.largeResponseBytes -= oldest.largeResponseBytes()
 		if x.byKey[oldest.Key.ID] == oldest {
 			delete(x.byKey, oldest.Key.ID)
@@ -136,7 +136,7 @@ func (x *Index) putLocked(r *Record) {
 }
 
 func (x *Index) appendEndedLocked(r *Record) {
-	x.endedRecords = append(x.endedRecords, r)
+	x.finishedRequestRecords = append(x.finishedRequestRecords, r)
 	x.largeResponseBytes += r.largeResponseBytes()
 }
 
@@ -211,7 +211,7 @@ func (x *Index) releaseLocked(request bulkhead.RequestID) {
 func (x *Index) HasRoom(size int, budget int64) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return size <= smallResponseBytes || x.largeResponseBytes+int64(size) <= budget
+	return size <= maxAlwaysStoredResponseBytes || x.largeResponseBytes+int64(size) <= budget
 }
 
 // Records returns all records for AppendRecords: first the ended requests, oldest first, and then
@@ -219,7 +219,7 @@ func (x *Index) HasRoom(size int, budget int64) bool {
 func (x *Index) Records() []*Record {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	records := slices.Clone(x.endedRecords)
+	records := slices.Clone(x.finishedRequestRecords)
 	for _, r := range x.runningByRequest {
 		records = append(records, r)
 	}

@@ -34,7 +34,7 @@ func TestIdempotencyKeyAndItsResponseStorageAreFreedAfterADay(t *testing.T) {
 	const budget = 100 << 10
 	x, now := NewIndex(), time.Now().Truncate(time.Second)
 	claimAndFinish(t, x, 0, 60<<10, now)
-	if !x.HasRoom(40<<10, budget) || x.HasRoom(41<<10, budget) || !x.HasRoom(smallResponseBytes, 0) {
+	if !x.HasRoom(40<<10, budget) || x.HasRoom(41<<10, budget) || !x.HasRoom(maxAlwaysStoredResponseBytes, 0) {
 		t.Error("large responses must fit into the budget, and small responses need not")
 	}
 	if !isClaimed(x, 0, now.Add(recordTTL)) || isClaimed(x, 0, now.Add(recordTTL+time.Second)) {
@@ -45,13 +45,13 @@ func TestIdempotencyKeyAndItsResponseStorageAreFreedAfterADay(t *testing.T) {
 	}
 }
 
-func TestOldestKeysAreEvictedFirst(t *testing.T) {
+func TestOldestIdempotencyKeysAreEvictedFirst(t *testing.T) {
 	x, now := NewIndex(), time.Now()
 	for n := range byte(3) {
 		claimAndFinish(t, x, n, 1, now)
 	}
 	filler := &Record{Key: testKey(255), Ended: true, UpdatedAt: now.UnixMilli()}
-	x.endedRecords = append(x.endedRecords, slices.Repeat([]*Record{filler}, maxEndedRecords-1)...)
+	x.finishedRequestRecords = append(x.finishedRequestRecords, slices.Repeat([]*Record{filler}, maxFinishedRequestRecords-1)...)
 	if isClaimed(x, 0, now) || isClaimed(x, 1, now) || !isClaimed(x, 2, now) {
 		t.Error("exactly the two oldest keys must be evicted")
 	}

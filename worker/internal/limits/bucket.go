@@ -108,57 +108,57 @@ func (v *limitValues) hasBurst() bool {
 // hasBudget reports whether a daily or monthly cost limit is set.
 func (v *limitValues) hasBudget() bool { return v.day.cost != unlimited || v.month.cost != unlimited }
 
-// hasOutputLimit reports whether a token limit or a budget is set.
-func (v *limitValues) hasOutputLimit() bool {
+// hasTokenOrCostLimit reports whether a token limit or a budget is set.
+func (v *limitValues) hasTokenOrCostLimit() bool {
 	return v.hasBudget() || v.tokensPerMinute != unlimited || v.day.tokens != unlimited || v.month.tokens != unlimited
 }
 
 // hasUsageLimit reports whether any limit other than the concurrency limit is set.
 func (v *limitValues) hasUsageLimit() bool {
-	return v.hasOutputLimit() || v.requestsPerMinute != unlimited || v.day.requests != unlimited || v.month.requests != unlimited
+	return v.hasTokenOrCostLimit() || v.requestsPerMinute != unlimited || v.day.requests != unlimited || v.month.requests != unlimited
 }
 
 // bucket holds the limits and counters of one BucketID. It counts usage even if no limit is set, so
 // that a limit that is added later takes earlier usage into account.
 type bucket struct {
-	id       BucketID
-	limits   limitValues
-	inFlight int64
-	minute   slidingMinute
-	gcra     gcra
-	day      *calendarWindow
-	month    *calendarWindow
+	id           BucketID
+	limits       limitValues
+	inFlight     int64
+	minuteWindow slidingMinute
+	burstLimiter gcra
+	day          *calendarWindow
+	month        *calendarWindow
 }
 
-// rollWindows starts new daily or monthly counters if the day or month has changed. Requests that are still
+// startNewDayOrMonthIfDue starts new daily or monthly counters if the day or month has changed. Requests that are still
 // running keep counting toward the day and month in which they started.
-func (b *bucket) rollWindows(cal *calendar) {
-	if b.day == nil || b.day.dateKey < cal.dayYYYYMMDD {
-		b.day = &calendarWindow{dateKey: cal.dayYYYYMMDD}
+func (b *bucket) startNewDayOrMonthIfDue(cal *calendar) {
+	if b.day == nil || b.day.dayOrMonthNumber < cal.dayYYYYMMDD {
+		b.day = &calendarWindow{dayOrMonthNumber: cal.dayYYYYMMDD}
 	}
-	if b.month == nil || b.month.dateKey < cal.monthYYYYMM {
-		b.month = &calendarWindow{dateKey: cal.monthYYYYMM}
+	if b.month == nil || b.month.dayOrMonthNumber < cal.monthYYYYMM {
+		b.month = &calendarWindow{dayOrMonthNumber: cal.monthYYYYMM}
 	}
 }
 
 // evaluate checks the request of eval against the limits of b and records the result in eval.
-func (b *bucket) evaluate(eval *evaluation, clock int64) {
+func (b *bucket) evaluate(eval *limitEvaluation, clock int64) {
 	if !eval.request.Retry {
-		b.evaluateRequests(eval, clock)
+		b.checkRequestAndConcurrencyLimits(eval, clock)
 	}
 	b.evaluateTokens(eval, clock)
 	b.evaluateCost(eval)
 }
 
-// evaluateRequests checks the limits on the number of requests and on concurrency. A request stays counted after
+// checkRequestAndConcurrencyLimits checks the limits on the number of requests and on concurrency. A request stays counted after
 // it ends, so waiting for running requests helps only with the concurrency limit; the other limits refuse.
-func (b *bucket) evaluateRequests(eval *evaluation, clock int64) {
+func (b *bucket) checkRequestAndConcurrencyLimits(eval *limitEvaluation, clock int64) {
 	limits := &b.limits
-	if b.minute.requests >= limits.requestsPerMinute {
-		retryAfter := b.minute.timeUntilRequestsExpire(clock, b.minute.requests-limits.requestsPerMinute+1)
+	if b.minuteWindow.requests >= limits.requestsPerMinute {
+		retryAfter := b.minuteWindow.timeUntilRequestsExpire(clock, b.minuteWindow.requests-limits.requestsPerMinute+1)
 		eval.refuse(refusal{Limit: b.limit(requestsPerMinute, limits.requestsPerMinute), retryAfter: retryAfter})
 	}
-	if d := b.gcra.timeUntilAllowed(clock, limits); d > 0 {
+	if d := b.burstLimiter.timeUntilAllowed(clock, limits); d > 0 {
 		eval.refuse(refusal{Limit: b.limit(burst, limits.burst+1), retryAfter: d})
 	}
 	if b.day.requests >= limits.day.requests {
@@ -178,42 +178,42 @@ func (b *bucket) limit(kind Kind, value int64) Limit {
 	return Limit{Bucket: b.id, Kind: kind, Max: value}
 }
 
-func (b *bucket) evaluateTokens(eval *evaluation, clock int64) {
+func (b *bucket) evaluateTokens(eval *limitEvaluation, clock int64) {
 	limits := &b.limits
 	if limits.tokensPerMinute != unlimited {
 		var retryAfter time.Duration
 		if target := limits.tokensPerMinute - eval.request.InputTokens - eval.request.MinOutput; target >= 0 {
-			retryAfter = b.minute.timeUntilTokensDropTo(clock, target)
+			retryAfter = b.minuteWindow.timeUntilTokensDropTo(clock, target)
 		}
-		eval.limitOutput(b, tokensPerMinute, b.minute.tokens, limits.tokensPerMinute, retryAfter, b.minute.timeUntilNextExpiry(clock))
+		eval.capOutputTokens(b, tokensPerMinute, b.minuteWindow.tokens, limits.tokensPerMinute, retryAfter, b.minuteWindow.timeUntilNextExpiry(clock))
 	}
 	if limits.day.tokens != unlimited {
-		eval.limitOutput(b, dailyTokens, b.day.tokens, limits.day.tokens, 0, eval.cal.untilNextDay())
+		eval.capOutputTokens(b, dailyTokens, b.day.tokens, limits.day.tokens, 0, eval.cal.untilNextDay())
 	}
 	if limits.month.tokens != unlimited {
-		eval.limitOutput(b, monthlyTokens, b.month.tokens, limits.month.tokens, 0, eval.cal.untilNextDay())
+		eval.capOutputTokens(b, monthlyTokens, b.month.tokens, limits.month.tokens, 0, eval.cal.untilNextDay())
 	}
 }
 
-func (b *bucket) evaluateCost(eval *evaluation) {
+func (b *bucket) evaluateCost(eval *limitEvaluation) {
 	limits := &b.limits
 	if limits.day.cost != unlimited {
-		eval.limitOutput(b, dailyCost, b.day.cost, limits.day.cost, 0, eval.cal.untilNextDay())
+		eval.capOutputTokens(b, dailyCost, b.day.cost, limits.day.cost, 0, eval.cal.untilNextDay())
 	}
 	if limits.month.cost != unlimited {
-		eval.limitOutput(b, monthlyCost, b.month.cost, limits.month.cost, 0, eval.cal.untilNextDay())
+		eval.capOutputTokens(b, monthlyCost, b.month.cost, limits.month.cost, 0, eval.cal.untilNextDay())
 	}
 }
 
 // reserve adds the reservation r to the counters of b. It records in s the day, the month and the 100 ms interval
 // of the per-minute window in which r was counted.
-func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
+func (b *bucket) reserve(r *Reservation, s *bucketReservation, clock int64) {
 	requests := r.requestCount()
 	s.bucket = b
 	s.day, s.month = b.day, b.month
-	s.initialSlot = b.minute.reserve(clock, requests, r.tokens)
+	s.initialMinuteSlotIndex = b.minuteWindow.reserve(clock, requests, r.tokens)
 	if requests > 0 {
-		s.burstRefundBase = b.gcra.take(clock, &b.limits)
+		s.burstPeriodStartNanos = b.burstLimiter.take(clock, &b.limits)
 	}
 	b.inFlight += requests
 	b.day.reserve(requests, r.tokens, int64(r.cost))
@@ -221,17 +221,17 @@ func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
 }
 
 // settle replaces the reserved amounts of r in b by the tokens and cost that were used.
-func (b *bucket) settle(r *Reservation, s *bucketShare, tokens int64, cost bulkhead.Money) {
+func (b *bucket) settle(r *Reservation, s *bucketReservation, tokens int64, cost bulkhead.Money) {
 	// The per-minute window counts usage in 100 ms slots, and the tokens that a stream reserved after its start
 	// are in a later slot than its initial reservation. The used tokens are assigned to the initial slot first.
-	initial := r.tokens - s.extensionTokens
+	initial := r.tokens - s.tokensAddedDuringStream
 	usedOfInitial := min(tokens, initial)
-	if s.extensionTokens == 0 {
+	if s.tokensAddedDuringStream == 0 {
 		usedOfInitial = tokens
 	}
-	b.minute.settle(s.initialSlot, initial, usedOfInitial)
-	if s.extensionTokens > 0 {
-		b.minute.settle(s.extensionSlot, s.extensionTokens, tokens-usedOfInitial)
+	b.minuteWindow.settle(s.initialMinuteSlotIndex, initial, usedOfInitial)
+	if s.tokensAddedDuringStream > 0 {
+		b.minuteWindow.settle(s.extensionMinuteSlotIndex, s.tokensAddedDuringStream, tokens-usedOfInitial)
 	}
 	b.inFlight -= r.requestCount()
 	for _, w := range [...]*calendarWindow{s.day, s.month} {
@@ -242,13 +242,13 @@ func (b *bucket) settle(r *Reservation, s *bucketShare, tokens int64, cost bulkh
 
 // uncountRequest removes a canceled request from the request counters of b. It is called after settle has released
 // the tokens and cost of its reservation r.
-func (b *bucket) uncountRequest(r *Reservation, s *bucketShare) {
+func (b *bucket) uncountRequest(r *Reservation, s *bucketReservation) {
 	requests := r.requestCount()
 	if requests == 0 {
 		return
 	}
-	b.minute.uncountRequests(s.initialSlot, requests)
-	b.gcra.refund(s.burstRefundBase, &b.limits)
+	b.minuteWindow.uncountRequests(s.initialMinuteSlotIndex, requests)
+	b.burstLimiter.refund(s.burstPeriodStartNanos, &b.limits)
 	s.day.requests -= requests
 	s.month.requests -= requests
 }

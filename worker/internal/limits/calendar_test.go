@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestWindowsResetAtLocalCalendarBoundaries(t *testing.T) {
+func TestDailyAndMonthlyLimitsResetAtMidnightInTenantsTimeZone(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestWindowsResetAtLocalCalendarBoundaries(t *testing.T) {
 }
 
 // In Santiago, a daylight saving change skipped midnight on 2022-09-11.
-func TestDailyLimitResetsWhenMidnightIsSkipped(t *testing.T) {
+func TestDailyLimitResetsWhenDaylightSavingSkipsMidnight(t *testing.T) {
 	santiago, err := time.LoadLocation("America/Santiago")
 	if err != nil {
 		t.Fatal(err)

@@ -5,13 +5,13 @@ import "time"
 // gcra enforces a burst limit with the generic cell rate algorithm. It spaces requests evenly at the
 // per-minute rate, and lets at most burst requests run ahead of that schedule.
 type gcra struct {
-	nextArrivalNanos int64 // theoretical arrival time of the next request, on the limiter's clock
-	resetAtNanos     int64 // clock at which nextArrivalNanos was last reset after an idle period
+	nextArrivalNanos     int64 // theoretical arrival time of the next request, on the limiter's clock
+	busyPeriodStartNanos int64 // clock at which nextArrivalNanos was last reset after an idle period
 }
 
 // emissionInterval returns the nanoseconds between two requests at the given rate, rounded up.
 func emissionInterval(perMinute int64) int64 {
-	return max(1, (minuteSpan+perMinute-1)/perMinute)
+	return max(1, (minuteWindowNanos+perMinute-1)/perMinute)
 }
 
 // burstTolerance returns how many nanoseconds gcra.nextArrivalNanos may be ahead of the clock. It does not overflow.
@@ -38,16 +38,16 @@ func (g *gcra) take(clock int64, limits *limitValues) int64 {
 		return -1
 	}
 	if g.nextArrivalNanos <= clock {
-		g.nextArrivalNanos, g.resetAtNanos = clock, clock
+		g.nextArrivalNanos, g.busyPeriodStartNanos = clock, clock
 	}
 	g.nextArrivalNanos += emissionInterval(limits.requestsPerMinute)
-	return g.resetAtNanos
+	return g.busyPeriodStartNanos
 }
 
 // refund gives back the burst capacity of a canceled request. base is the value that take returned for it. It has
 // no effect if there was an idle period since, because the elapsed time has already restored the capacity.
 func (g *gcra) refund(base int64, limits *limitValues) {
-	if limits.hasBurst() && base == g.resetAtNanos && g.nextArrivalNanos > base {
+	if limits.hasBurst() && base == g.busyPeriodStartNanos && g.nextArrivalNanos > base {
 		g.nextArrivalNanos = max(base, g.nextArrivalNanos-emissionInterval(limits.requestsPerMinute))
 	}
 }

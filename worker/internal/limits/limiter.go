@@ -31,21 +31,21 @@ type Limiter struct {
 	policyBuckets  []*bucket                     // buckets of the current policies, sorted by ID
 	scratchBuckets []*bucket                     // reusable result buffer of bucketsFor
 
-	openReservations map[uint64]*Reservation // reservations of requests that are still running, by ID
-	nextID           uint64
-	// firstIDAfterSnapshot is the lowest reservation ID that the restored snapshot does not include; journal
+	openReservations  map[uint64]*Reservation // reservations of requests that are still running, by ID
+	nextReservationID uint64
+	// firstReservationIDAfterSnapshot is the lowest reservation ID that the restored snapshot does not include; journal
 	// replay must not count lower IDs again.
-	firstIDAfterSnapshot uint64
+	firstReservationIDAfterSnapshot uint64
 }
 
 // New returns a limiter with the limits in cfg and no usage. It fails if the time zone is unknown.
 func New(tenant bulkhead.TenantID, cfg *control.TenantConfig) (*Limiter, error) {
 	l := &Limiter{
-		tenant:           tenant,
-		buckets:          make(map[BucketID]*bucket),
-		openReservations: make(map[uint64]*Reservation),
-		nextID:           1,
-		cal:              calendar{loc: time.UTC},
+		tenant:            tenant,
+		buckets:           make(map[BucketID]*bucket),
+		openReservations:  make(map[uint64]*Reservation),
+		nextReservationID: 1,
+		cal:               calendar{loc: time.UTC},
 	}
 	if err := l.SetTenantConfig(cfg); err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	if err != nil {
 		return fmt.Errorf("time zone of tenant: %w", err)
 	}
-	configured := hierarchyLimits(cfg)
+	configured := tenantHierarchyLimits(cfg)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,9 +91,9 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	return nil
 }
 
-// hierarchyLimits returns the limits of the tenant and of every project, environment and service account in cfg.
+// tenantHierarchyLimits returns the limits of the tenant and of every project, environment and service account in cfg.
 // The value is nil if no limits are set.
-func hierarchyLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
+func tenantHierarchyLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
 	m := map[BucketID]*manifest.Limits{{Level: Tenant}: cfg.Tenant.Limits}
 	for project, spec := range cfg.Projects {
 		m[BucketID{Level: Project, Project: project}] = spec.Limits
@@ -134,8 +134,8 @@ func (l *Limiter) bucketsFor(scope Scope) []*bucket {
 		out = append(out, b)
 	}
 	for _, b := range out {
-		b.minute.expire(l.clockNanos)
-		b.rollWindows(&l.cal)
+		b.minuteWindow.expire(l.clockNanos)
+		b.startNewDayOrMonthIfDue(&l.cal)
 	}
 	l.scratchBuckets = out
 	return out
@@ -187,15 +187,15 @@ func (l *Limiter) Reserve(req Request) Decision {
 	}
 
 	switch {
-	case eval.unpriced:
-		return Decision{Refusal: errUnpriced()}
+	case eval.budgetLacksPrice:
+		return Decision{Refusal: errModelHasNoPrice()}
 	case eval.refused:
 		return Decision{Refusal: eval.refusal.clientError(&l.cal, l.tenant, l.currency)}
 	case eval.mustWait:
 		return Decision{Wait: eval.wait}
 	}
 
-	output := eval.outputToGrant()
+	output := eval.outputTokensToGrant()
 	if eval.availableOutputTokens < output {
 		return Decision{Wait: eval.tightestLimit}
 	}
@@ -205,8 +205,8 @@ func (l *Limiter) Reserve(req Request) Decision {
 }
 
 // evaluate checks the request against the limits of every bucket.
-func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
-	eval := evaluation{
+func (l *Limiter) evaluate(req Request, buckets []*bucket) limitEvaluation {
+	eval := limitEvaluation{
 		request:                          req,
 		cal:                              &l.cal,
 		expiringPolicies:                 l.expiringPolicies,
@@ -215,7 +215,7 @@ func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
 	}
 	for _, b := range buckets {
 		if !req.Priced && b.limits.hasBudget() {
-			eval.unpriced = true
+			eval.budgetLacksPrice = true
 		}
 		b.evaluate(&eval, l.clockNanos)
 	}
@@ -226,26 +226,26 @@ func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
 func (l *Limiter) admit(req *Request, output int64, buckets []*bucket) *Reservation {
 	cost := req.PriceIn.Times(req.InputTokens).Plus(req.PriceOut.Times(output)).Plus(req.FixedCost)
 	r := &Reservation{
-		ID: l.nextID, Input: req.InputTokens, Output: output, Cost: cost,
+		ID: l.nextReservationID, Input: req.InputTokens, Output: output, Cost: cost,
 		request: *req, tokens: req.InputTokens + output, cost: cost,
 	}
 	for _, b := range buckets {
-		r.Bounded = r.Bounded || b.limits.hasOutputLimit()
+		r.Bounded = r.Bounded || b.limits.hasTokenOrCostLimit()
 		r.Counted = r.Counted || b.limits.hasUsageLimit()
 	}
-	l.nextID++
+	l.nextReservationID++
 	l.addReservation(r, buckets)
 	return r
 }
 
 // addReservation counts r in the given buckets and registers it as open.
 func (l *Limiter) addReservation(r *Reservation, buckets []*bucket) {
-	r.bucketShares = r.inlineBucketShares[:]
-	if len(buckets) != len(r.inlineBucketShares) {
-		r.bucketShares = make([]bucketShare, len(buckets))
+	r.bucketReservations = r.inlineBucketReservations[:]
+	if len(buckets) != len(r.inlineBucketReservations) {
+		r.bucketReservations = make([]bucketReservation, len(buckets))
 	}
 	for i, b := range buckets {
-		b.reserve(r, &r.bucketShares[i], l.clockNanos)
+		b.reserve(r, &r.bucketReservations[i], l.clockNanos)
 	}
 	l.openReservations[r.ID] = r
 }
@@ -266,13 +266,13 @@ func (l *Limiter) Extend(r *Reservation, moreOutput int64, now time.Time) bool {
 	if moreCost > unlimited-r.cost {
 		return false
 	}
-	for i := range r.bucketShares {
-		if !r.bucketShares[i].fits(l.clockNanos, moreOutput, int64(moreCost), true) {
+	for i := range r.bucketReservations {
+		if !r.bucketReservations[i].fits(l.clockNanos, moreOutput, int64(moreCost), true) {
 			return false
 		}
 	}
-	for i := range r.bucketShares {
-		r.bucketShares[i].extend(l.clockNanos, moreOutput, int64(moreCost))
+	for i := range r.bucketReservations {
+		r.bucketReservations[i].extend(l.clockNanos, moreOutput, int64(moreCost))
 	}
 	r.tokens += moreOutput
 	r.cost = r.cost.Plus(moreCost)
@@ -285,8 +285,8 @@ func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (blocker Buc
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	moreCost := r.request.PriceOut.Times(moreOutput)
-	for i := range r.bucketShares {
-		s := &r.bucketShares[i]
+	for i := range r.bucketReservations {
+		s := &r.bucketReservations[i]
 		if !s.fits(l.clockNanos, r.tokens+moreOutput, int64(r.cost.Plus(moreCost)), false) {
 			return BucketID{}, false
 		}
@@ -300,9 +300,9 @@ func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (blocker Buc
 // fits reports whether the bucket of s has room for the given tokens and cost. It checks the current
 // minute and the calendar windows in which the reservation was made. If countReserved is set, open
 // reservations count as used.
-func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
+func (s *bucketReservation) fits(clock, tokens, cost int64, countReserved bool) bool {
 	b := s.bucket
-	b.minute.expire(clock)
+	b.minuteWindow.expire(clock)
 	hasRoom := func(u windowUsage, limit, n int64) bool {
 		if countReserved {
 			u.used = u.used.plus(u.reserved)
@@ -310,7 +310,7 @@ func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
 		return limit == unlimited || u.used.remaining(limit) >= n
 	}
 	limits := &b.limits
-	return hasRoom(b.minute.tokens, limits.tokensPerMinute, tokens) &&
+	return hasRoom(b.minuteWindow.tokens, limits.tokensPerMinute, tokens) &&
 		hasRoom(s.day.tokens, limits.day.tokens, tokens) && hasRoom(s.month.tokens, limits.month.tokens, tokens) &&
 		hasRoom(s.day.cost, limits.day.cost, cost) && hasRoom(s.month.cost, limits.month.cost, cost)
 }
@@ -318,15 +318,15 @@ func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
 // extend adds tokens and cost to what a running request has reserved in one bucket. The per-minute window counts
 // usage in 100 ms slots. Tokens from earlier calls of extend that are still in that window move to the current
 // slot, so that s has to remember only one slot for all of them.
-func (s *bucketShare) extend(clock, tokens, cost int64) {
-	m := &s.bucket.minute
-	if s.extensionTokens > 0 && m.find(s.extensionSlot) != nil {
-		m.settle(s.extensionSlot, s.extensionTokens, 0)
+func (s *bucketReservation) extend(clock, tokens, cost int64) {
+	m := &s.bucket.minuteWindow
+	if s.tokensAddedDuringStream > 0 && m.find(s.extensionMinuteSlotIndex) != nil {
+		m.settle(s.extensionMinuteSlotIndex, s.tokensAddedDuringStream, 0)
 	} else {
-		s.extensionTokens = 0
+		s.tokensAddedDuringStream = 0
 	}
-	s.extensionTokens += tokens
-	s.extensionSlot = m.reserve(clock, 0, s.extensionTokens)
+	s.tokensAddedDuringStream += tokens
+	s.extensionMinuteSlotIndex = m.reserve(clock, 0, s.tokensAddedDuringStream)
 	for _, w := range [...]*calendarWindow{s.day, s.month} {
 		w.reserve(0, tokens, cost)
 	}
@@ -347,8 +347,8 @@ func (l *Limiter) settle(r *Reservation, tokens int64, cost bulkhead.Money) (ove
 	}
 	tokens, cost = max(0, tokens), max(0, cost)
 	overrun = tokens > r.tokens || cost > r.cost
-	for i := range r.bucketShares {
-		s := &r.bucketShares[i]
+	for i := range r.bucketReservations {
+		s := &r.bucketReservations[i]
 		s.bucket.settle(r, s, tokens, cost)
 	}
 	r.settled = true
@@ -369,8 +369,8 @@ func (l *Limiter) cancel(r *Reservation) {
 		return
 	}
 	l.settle(r, 0, 0)
-	for i := range r.bucketShares {
-		s := &r.bucketShares[i]
+	for i := range r.bucketReservations {
+		s := &r.bucketReservations[i]
 		s.bucket.uncountRequest(r, s)
 	}
 }

@@ -130,7 +130,7 @@ func TestBudgetRefusesUnpricedModel(t *testing.T) {
 	}
 }
 
-func TestOutputIsReducedByFinishedUsageButWaitsForRunningRequests(t *testing.T) {
+func TestRequestGetsFewerOutputTokensIfQuotaIsSpentButWaitsIfQuotaIsOnlyReserved(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(1000))}})
 	clampable := func(in, out, outputs int64) limits.Request {
 		a := newRequest(t0, in, out)
@@ -235,7 +235,7 @@ func TestBudgetClampsOutputTokens(t *testing.T) {
 	wantCode(t, l.Reserve(newRequest(t0, 2, 0)).Refusal, bulkhead.QuotaExhausted, "monthly_cost_exceeded")
 }
 
-func TestCancelReleasesEveryCounter(t *testing.T) {
+func TestCanceledRequestNoLongerCountsAgainstAnyLimit(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{
 		RequestsPerMinute: new(int64(1)), TokensPerMinute: new(int64(20)), Burst: new(int64(0)), Concurrency: new(int64(1)),
 		Daily: &manifest.Window{Requests: new(int64(1)), Tokens: new(int64(20)), Cost: new(bulkhead.Money(30))},
@@ -256,7 +256,7 @@ func TestCancelReleasesEveryCounter(t *testing.T) {
 	}
 }
 
-func TestRetryDoesNotCountAsRequest(t *testing.T) {
+func TestRetryDoesNotCountAgainstRequestLimits(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{RequestsPerMinute: new(int64(1)), Concurrency: new(int64(1)), TokensPerMinute: new(int64(50))})
 	if l.Reserve(newRequest(t0, 10, 10)).Reservation == nil {
 		t.Fatal("refused")
@@ -403,7 +403,7 @@ func TestAddedTokensThatLeftMinuteWindowAreNotCountedAgainWhenReservationGrows(t
 }
 
 // Canceling a request must not refund burst capacity that elapsed time has already restored.
-func TestLateCancelDoesNotRefundBurstLimit(t *testing.T) {
+func TestCancelDoesNotRefundBurstCapacityThatTimeAlreadyRestored(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{RequestsPerMinute: new(int64(60)), Burst: new(int64(0))})
 	first := l.Reserve(newRequest(t0, 1, 1)).Reservation
 	later := t0.Add(10 * time.Second)
@@ -414,7 +414,7 @@ func TestLateCancelDoesNotRefundBurstLimit(t *testing.T) {
 	wantCode(t, reserveAndSettle(t, l, newRequest(later, 1, 1)), bulkhead.RateLimited, "burst_exceeded")
 }
 
-func TestConfigChangeKeepsCounters(t *testing.T) {
+func TestConfigChangeKeepsUsageCountedAgainstLimits(t *testing.T) {
 	l := newLimiter(t, nil)
 	for range 3 {
 		if e := reserveAndSettle(t, l, newRequest(t0, 10, 10)); e != nil {
@@ -439,7 +439,7 @@ func TestConfigChangeKeepsCounters(t *testing.T) {
 	wantCode(t, reserveAndSettle(t, l, newRequest(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
 }
 
-func TestSummaryReportsTightestLimits(t *testing.T) {
+func TestSummaryReportsLimitsThatAreClosestToBeingUsedUp(t *testing.T) {
 	p := tenantConfig("", &manifest.Limits{RequestsPerMinute: new(int64(10)), TokensPerMinute: new(int64(1000))})
 	p.Accounts = []control.Account{accountWithLimits(&manifest.Limits{RequestsPerMinute: new(int64(5))})}
 	l, err := limits.New("acme", p)

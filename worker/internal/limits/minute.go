@@ -3,8 +3,8 @@ package limits
 import "time"
 
 const (
-	minuteSpan = int64(time.Minute)
-	slotSpan   = int64(100 * time.Millisecond)
+	minuteWindowNanos = int64(time.Minute)
+	minuteSlotNanos   = int64(100 * time.Millisecond)
 )
 
 // slidingMinute is the sliding window of the per-minute limits. It holds the usage of the last 60 seconds as a
@@ -19,7 +19,7 @@ type slidingMinute struct {
 // minuteSlot holds the usage that was reserved within 100 ms. It expires 60 seconds after its latest
 // addition, so the window may count usage for up to 100 ms too long, but never too briefly.
 type minuteSlot struct {
-	index          int64 // number of the 100 ms interval on the limiter's clock
+	intervalNumber int64 // number of the 100 ms interval on the limiter's clock
 	lastAddedNanos int64 // time on the limiter's clock when usage was last added
 	requests       int64
 	tokens         windowUsage
@@ -32,7 +32,7 @@ func (m *slidingMinute) slot(i int) *minuteSlot { return &m.slots[(m.head+i)%len
 func (m *slidingMinute) expire(clock int64) {
 	for m.numSlots > 0 {
 		s := m.slot(0)
-		if clock-s.lastAddedNanos < minuteSpan {
+		if clock-s.lastAddedNanos < minuteWindowNanos {
 			return
 		}
 		m.requests -= s.requests
@@ -46,9 +46,9 @@ func (m *slidingMinute) expire(clock int64) {
 // currentSlot returns the 100 ms slot that counts usage at the time clock, in nanoseconds, and creates it if
 // necessary. clock must never decrease.
 func (m *slidingMinute) currentSlot(clock int64) *minuteSlot {
-	index := clock / slotSpan
+	index := clock / minuteSlotNanos
 	if m.numSlots > 0 {
-		if s := m.slot(m.numSlots - 1); s.index == index {
+		if s := m.slot(m.numSlots - 1); s.intervalNumber == index {
 			s.lastAddedNanos = clock
 			return s
 		}
@@ -58,7 +58,7 @@ func (m *slidingMinute) currentSlot(clock int64) *minuteSlot {
 	}
 	m.numSlots++
 	s := m.slot(m.numSlots - 1)
-	*s = minuteSlot{index: index, lastAddedNanos: clock}
+	*s = minuteSlot{intervalNumber: index, lastAddedNanos: clock}
 	return s
 }
 
@@ -75,14 +75,14 @@ func (m *slidingMinute) find(index int64) *minuteSlot {
 	lo, hi := 0, m.numSlots
 	for lo < hi {
 		mid := (lo + hi) / 2
-		if m.slot(mid).index < index {
+		if m.slot(mid).intervalNumber < index {
 			lo = mid + 1
 		} else {
 			hi = mid
 		}
 	}
 	if lo < m.numSlots {
-		if s := m.slot(lo); s.index == index {
+		if s := m.slot(lo); s.intervalNumber == index {
 			return s
 		}
 	}
@@ -97,7 +97,7 @@ func (m *slidingMinute) reserve(clock, requests, reserved int64) int64 {
 	s.tokens.reserved.add(reserved)
 	m.requests += requests
 	m.tokens.reserved.add(reserved)
-	return s.index
+	return s.intervalNumber
 }
 
 // settle replaces reserved tokens by used tokens in the slot with the given index. It has no effect if
@@ -124,7 +124,7 @@ func (m *slidingMinute) timeUntilRequestsExpire(clock, n int64) time.Duration {
 		s := m.slot(i)
 		n -= s.requests
 		if n <= 0 {
-			return time.Duration(s.lastAddedNanos + minuteSpan - clock)
+			return time.Duration(s.lastAddedNanos + minuteWindowNanos - clock)
 		}
 	}
 	return 0
@@ -137,7 +137,7 @@ func (m *slidingMinute) timeUntilTokensDropTo(clock, target int64) time.Duration
 		s := m.slot(i)
 		used.subCounter(s.tokens.used)
 		if used.remaining(target) >= 0 {
-			return time.Duration(s.lastAddedNanos + minuteSpan - clock)
+			return time.Duration(s.lastAddedNanos + minuteWindowNanos - clock)
 		}
 	}
 	return 0
@@ -148,7 +148,7 @@ func (m *slidingMinute) timeUntilNextExpiry(clock int64) time.Duration {
 	if m.numSlots == 0 {
 		return 0
 	}
-	return time.Duration(m.slot(0).lastAddedNanos + minuteSpan - clock)
+	return time.Duration(m.slot(0).lastAddedNanos + minuteWindowNanos - clock)
 }
 
 // timeUntilEmpty returns the time until all slots have expired.
@@ -156,5 +156,5 @@ func (m *slidingMinute) timeUntilEmpty(clock int64) time.Duration {
 	if m.numSlots == 0 {
 		return 0
 	}
-	return time.Duration(m.slot(m.numSlots-1).lastAddedNanos + minuteSpan - clock)
+	return time.Duration(m.slot(m.numSlots-1).lastAddedNanos + minuteWindowNanos - clock)
 }

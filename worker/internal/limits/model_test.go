@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// modelRequest is the reference model's record of a request that the limiter admitted. The reference model keeps
+// referenceRequest is the reference model's record of a request that the limiter admitted. The reference model keeps
 // every record for the whole test.
-type modelRequest struct {
+type referenceRequest struct {
 	reservation *limits.Reservation // nil after the limiter was restored from a snapshot
 	id          uint64
 	buckets     []limits.BucketID // tenant, project, environment and service account
@@ -22,19 +22,19 @@ type modelRequest struct {
 	isRetry     bool
 	at          time.Time
 	day         string
-	tokens      []tokenPart // the initial reservation and its extensions, in time order
+	tokens      []timedAmount // the initial reservation and its extensions, in time order
 	cost        int64
 	outputPrice int64 // price per output token
-	open        bool
+	unsettled   bool
 	canceled    bool
 }
 
-type tokenPart struct {
+type timedAmount struct {
 	at     time.Time
 	tokens int64
 }
 
-func (c *modelRequest) totalTokens() (n int64) {
+func (c *referenceRequest) totalTokens() (n int64) {
 	for _, p := range c.tokens {
 		n += p.tokens
 	}
@@ -43,7 +43,7 @@ func (c *modelRequest) totalTokens() (n int64) {
 
 // settle records the tokens and cost that the request really used. It spreads the tokens over the initial
 // reservation and its later extensions, in that order. Any excess goes to the last of them.
-func (c *modelRequest) settle(used, cost int64) {
+func (c *referenceRequest) settle(used, cost int64) {
 	for i := range c.tokens {
 		p := &c.tokens[i]
 		if i == len(c.tokens)-1 {
@@ -53,7 +53,7 @@ func (c *modelRequest) settle(used, cost int64) {
 		}
 		used -= p.tokens
 	}
-	c.cost, c.open = cost, false
+	c.cost, c.unsettled = cost, false
 }
 
 // usageRange holds the lowest and highest usage that the limiter may correctly report for one limit. The low
@@ -71,12 +71,12 @@ func (u *usageRange) add(open bool, lo, hi int64) {
 }
 
 type referenceModel struct {
-	t       *rapid.T
-	limiter *limits.Limiter
-	config  *control.TenantConfig
-	now     time.Time
-	loc     *time.Location
-	records []*modelRequest
+	t                *rapid.T
+	limiter          *limits.Limiter
+	config           *control.TenantConfig
+	now              time.Time
+	loc              *time.Location
+	admittedRequests []*referenceRequest
 }
 
 func limitsFor(p *control.TenantConfig, s limits.BucketID) *manifest.Limits {
@@ -100,10 +100,10 @@ func limitsFor(p *control.TenantConfig, s limits.BucketID) *manifest.Limits {
 }
 
 // usage sums the values of all requests that count in the given bucket and window.
-func (m *referenceModel) usage(s limits.BucketID, window string, value func(*modelRequest) []tokenPart) usageRange {
+func (m *referenceModel) usage(s limits.BucketID, window string, value func(*referenceRequest) []timedAmount) usageRange {
 	var u usageRange
-	for _, c := range m.records {
-		if c.canceled || !c.countsIn(m.config, s) {
+	for _, c := range m.admittedRequests {
+		if c.canceled || !c.countsInBucket(m.config, s) {
 			continue
 		}
 		parts := value(c)
@@ -121,14 +121,14 @@ func (m *referenceModel) usage(s limits.BucketID, window string, value func(*mod
 				if m.now.Sub(late) >= time.Minute+100*time.Millisecond {
 					hi = 0
 				}
-				u.add(c.open, lo, hi)
+				u.add(c.unsettled, lo, hi)
 			case "day":
 				if c.day == m.now.In(m.loc).Format(time.DateOnly) {
-					u.add(c.open, p.tokens, p.tokens)
+					u.add(c.unsettled, p.tokens, p.tokens)
 				}
 			case "month":
 				if c.day[:7] == m.now.In(m.loc).Format("2006-01") {
-					u.add(c.open, p.tokens, p.tokens)
+					u.add(c.unsettled, p.tokens, p.tokens)
 				}
 			}
 		}
@@ -136,13 +136,13 @@ func (m *referenceModel) usage(s limits.BucketID, window string, value func(*mod
 	return u
 }
 
-func tokensOf(c *modelRequest) []tokenPart { return c.tokens }
-func costOf(c *modelRequest) []tokenPart   { return []tokenPart{{c.at, c.cost}} }
-func requestsOf(c *modelRequest) []tokenPart {
+func tokensOf(c *referenceRequest) []timedAmount { return c.tokens }
+func costOf(c *referenceRequest) []timedAmount   { return []timedAmount{{c.at, c.cost}} }
+func requestsOf(c *referenceRequest) []timedAmount {
 	if c.isRetry {
 		return nil
 	}
-	return []tokenPart{{c.at, 1}}
+	return []timedAmount{{c.at, 1}}
 }
 
 // limitCheck compares a limit with the current usage plus the amount that a request adds.
@@ -155,7 +155,7 @@ type limitCheck struct {
 
 // limitChecks returns a limitCheck for every limit that applies to a request.
 func (m *referenceModel) limitChecks(scopes []limits.BucketID, tokens, cost int64, again bool) (out []limitCheck) {
-	add := func(limit *int64, s limits.BucketID, window string, value func(*modelRequest) []tokenPart, n int64, counts bool) {
+	add := func(limit *int64, s limits.BucketID, window string, value func(*referenceRequest) []timedAmount, n int64, counts bool) {
 		if limit != nil {
 			out = append(out, limitCheck{m.usage(s, window, value), *limit, n, counts})
 		}
@@ -190,8 +190,8 @@ func (m *referenceModel) concurrencyFull(scopes []limits.BucketID) bool {
 			continue
 		}
 		var n int64
-		for _, c := range m.records {
-			if c.open && !c.isRetry && c.countsIn(m.config, s) {
+		for _, c := range m.admittedRequests {
+			if c.unsettled && !c.isRetry && c.countsInBucket(m.config, s) {
 				n++
 			}
 		}
@@ -228,18 +228,18 @@ func requestCost(req limits.Request, output int64) int64 {
 	return req.InputTokens + output*int64(req.PriceOut)
 }
 
-// checksFor returns the limit checks for req if it generates the given number of output tokens.
-func (m *referenceModel) checksFor(req limits.Request, buckets []limits.BucketID, output int64) []limitCheck {
+// limitChecksForRequest returns the limit checks for req if it generates the given number of output tokens.
+func (m *referenceModel) limitChecksForRequest(req limits.Request, buckets []limits.BucketID, output int64) []limitCheck {
 	return m.limitChecks(buckets, req.InputTokens+output, requestCost(req, output), req.Retry)
 }
 
-// prediction states which decisions the model permits for a request. More than one can be correct, because
+// allowedDecisions states which decisions the model permits for a request. More than one can be correct, because
 // the moment at which usage leaves the minute window is not exact.
-type prediction struct{ mustRefuse, mayRefuse, mustPass, mayPass bool }
+type allowedDecisions struct{ mustRefuse, mayRefuse, mustPass, mayPass bool }
 
-func (m *referenceModel) predict(req limits.Request, buckets []limits.BucketID) prediction {
-	p := prediction{mustPass: true, mayPass: true}
-	for _, c := range m.checksFor(req, buckets, min(req.MinOutput, req.OutputTokens)) {
+func (m *referenceModel) allowedDecisionsFor(req limits.Request, buckets []limits.BucketID) allowedDecisions {
+	p := allowedDecisions{mustPass: true, mayPass: true}
+	for _, c := range m.limitChecksForRequest(req, buckets, min(req.MinOutput, req.OutputTokens)) {
 		lo, hi := c.usage.settledLo, c.usage.settledHi
 		if c.countsRequests {
 			lo, hi = c.usage.lo, c.usage.hi
@@ -248,7 +248,7 @@ func (m *referenceModel) predict(req limits.Request, buckets []limits.BucketID) 
 		p.mayRefuse = p.mayRefuse || hi+c.addedAmount > c.limit
 		p.mayPass = p.mayPass && c.usage.lo+c.addedAmount <= c.limit
 	}
-	for _, c := range m.checksFor(req, buckets, req.OutputTokens) {
+	for _, c := range m.limitChecksForRequest(req, buckets, req.OutputTokens) {
 		p.mustPass = p.mustPass && c.usage.hi+c.addedAmount <= c.limit
 	}
 	if !req.Retry && m.concurrencyFull(buckets) {
@@ -265,7 +265,7 @@ func (m *referenceModel) reserve() {
 	m.checkBuckets(req.Env, buckets)
 	v := m.limiter.Reserve(req)
 
-	want := m.predict(req, buckets)
+	want := m.allowedDecisionsFor(req, buckets)
 	switch {
 	case v.Refusal != nil && v.Reservation != nil:
 		t.Fatalf("both refused and reserved")
@@ -286,23 +286,23 @@ func (m *referenceModel) reserve() {
 	if r.Output > req.OutputTokens || r.Output < min(req.MinOutput, req.OutputTokens) || r.MaxOutput < r.Output {
 		t.Fatalf("granted %+v for %+v", r, req)
 	}
-	for _, c := range m.checksFor(req, buckets, r.Output) {
+	for _, c := range m.limitChecksForRequest(req, buckets, r.Output) {
 		if c.usage.lo+c.addedAmount > c.limit {
 			t.Fatalf("exceeded a limit of %d: %d used and reserved, %d more", c.limit, c.usage.lo, c.addedAmount)
 		}
 	}
-	m.records = append(m.records, &modelRequest{
+	m.admittedRequests = append(m.admittedRequests, &referenceRequest{
 		reservation: r, id: r.ID, buckets: buckets[:4], env: req.Env, isRetry: req.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
-		tokens: []tokenPart{{m.now, req.InputTokens + r.Output}}, cost: requestCost(req, r.Output),
-		outputPrice: int64(req.PriceOut), open: true,
+		tokens: []timedAmount{{m.now, req.InputTokens + r.Output}}, cost: requestCost(req, r.Output),
+		outputPrice: int64(req.PriceOut), unsettled: true,
 	})
 }
 
 // pickOpenRequest returns a random request that is still running, or nil if there is none.
-func (m *referenceModel) pickOpenRequest() *modelRequest {
-	var open []*modelRequest
-	for _, c := range m.records {
-		if c.open {
+func (m *referenceModel) pickOpenRequest() *referenceRequest {
+	var open []*referenceRequest
+	for _, c := range m.admittedRequests {
+		if c.unsettled {
 			open = append(open, c)
 		}
 	}
@@ -338,7 +338,7 @@ func (m *referenceModel) settle() {
 	c.settle(tokens, cost)
 }
 
-func (m *referenceModel) cancelOrSettleUncertain() {
+func (m *referenceModel) cancelOrSettleWithUnknownUsage() {
 	c := m.pickOpenRequest()
 	if c == nil {
 		return
@@ -347,13 +347,13 @@ func (m *referenceModel) cancelOrSettleUncertain() {
 		if !m.limiter.SettleUncertainID(c.id, 0, 0) {
 			m.t.Fatalf("reservation %d is not open", c.id)
 		}
-		c.open = false
+		c.unsettled = false
 		return
 	}
 	if !m.limiter.CancelID(c.id) {
 		m.t.Fatalf("reservation %d is not open", c.id)
 	}
-	c.open, c.canceled = false, true
+	c.unsettled, c.canceled = false, true
 }
 
 func (m *referenceModel) extend() {
@@ -379,7 +379,7 @@ func (m *referenceModel) extend() {
 		m.t.Fatalf("extend by %d: got %v", more, ok)
 	}
 	if ok {
-		c.tokens = append(c.tokens, tokenPart{m.now, more})
+		c.tokens = append(c.tokens, timedAmount{m.now, more})
 		c.cost += more * c.outputPrice
 	}
 }
@@ -398,15 +398,15 @@ func (m *referenceModel) restore() {
 		m.t.Fatalf("a restored snapshot differs from itself")
 	}
 	m.limiter = l
-	for _, c := range m.records {
+	for _, c := range m.admittedRequests {
 		c.reservation = nil
 	}
 }
 
 func (m *referenceModel) advanceTime() {
 	// Prefer times close to the moment when earlier usage leaves the minute window.
-	if n := len(m.records); n > 0 && rapid.Bool().Draw(m.t, "to a border") {
-		parts := m.records[rapid.IntRange(0, n-1).Draw(m.t, "of")].tokens
+	if n := len(m.admittedRequests); n > 0 && rapid.Bool().Draw(m.t, "to a border") {
+		parts := m.admittedRequests[rapid.IntRange(0, n-1).Draw(m.t, "of")].tokens
 		border := parts[rapid.IntRange(0, len(parts)-1).Draw(m.t, "part")].at.Add(time.Minute)
 		border = border.Add(time.Duration(rapid.Int64Range(-2, 110).Draw(m.t, "off")) * time.Millisecond)
 		if border.After(m.now) {
@@ -457,7 +457,7 @@ func TestLimiterMatchesReferenceModel(t *testing.T) {
 			case 5, 6:
 				m.settle()
 			case 7:
-				m.cancelOrSettleUncertain()
+				m.cancelOrSettleWithUnknownUsage()
 			case 8:
 				m.extend()
 			case 9:
@@ -470,7 +470,7 @@ func TestLimiterMatchesReferenceModel(t *testing.T) {
 		}
 		for c := m.pickOpenRequest(); c != nil; c = m.pickOpenRequest() {
 			m.limiter.CancelID(c.id)
-			c.open, c.canceled = false, true
+			c.unsettled, c.canceled = false, true
 		}
 		if open := m.limiter.OpenIDs(); len(open) != 0 {
 			t.Fatalf("open in the end: %v", open)

@@ -41,7 +41,7 @@ func expiringPolicies(cfg *control.TenantConfig) map[BucketID]*control.Policy {
 // hasExpired reports whether the limits of a policy have expired. The caller must hold l.mu.
 func (l *Limiter) hasExpired(id BucketID) bool {
 	policy := l.expiringPolicies[id]
-	return policy != nil && l.cal.wallNanos >= policy.Until.UnixNano()
+	return policy != nil && l.cal.latestUnixNanos >= policy.Until.UnixNano()
 }
 
 // coversEnv reports whether the policy bucket id counts the requests of the environment env.
@@ -99,17 +99,17 @@ func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
 		if !id.includesUsageOf(from) || base.day == nil {
 			continue // not covered by the policy, or never used
 		}
-		b.rollWindows(&l.cal)
-		base.minute.expire(l.clockNanos)
-		for i := range base.minute.numSlots {
-			slots = append(slots, *base.minute.slot(i))
+		b.startNewDayOrMonthIfDue(&l.cal)
+		base.minuteWindow.expire(l.clockNanos)
+		for i := range base.minuteWindow.numSlots {
+			slots = append(slots, *base.minuteWindow.slot(i))
 		}
 		b.day.addSettledUsage(base.day)
 		b.month.addSettledUsage(base.month)
 	}
 	slices.SortFunc(slots, func(a, b minuteSlot) int { return cmp.Compare(a.lastAddedNanos, b.lastAddedNanos) })
 	for _, s := range slots {
-		b.minute.addSettledUsage(&s)
+		b.minuteWindow.addSettledUsage(&s)
 	}
 	for _, r := range l.openReservations {
 		if id.coversEnv(r.request.Env) {
@@ -131,23 +131,23 @@ func (id BucketID) includesUsageOf(source BucketID) bool {
 // addReservationToPolicyBucket counts the unsettled reservation r in the bucket b of a newly added policy. It uses the
 // same time windows as in the tenant or environment bucket from which b copied its initial usage.
 func (l *Limiter) addReservationToPolicyBucket(r *Reservation, b *bucket) {
-	from := &r.bucketShares[Tenant]
+	from := &r.bucketReservations[Tenant]
 	if b.id.Project != "" {
-		from = &r.bucketShares[Environment]
+		from = &r.bucketReservations[Environment]
 	}
-	s := bucketShare{
-		initialSlot:     from.initialSlot,
-		extensionSlot:   from.extensionSlot,
-		extensionTokens: from.extensionTokens,
-		burstRefundBase: -1,
+	s := bucketReservation{
+		initialMinuteSlotIndex:   from.initialMinuteSlotIndex,
+		extensionMinuteSlotIndex: from.extensionMinuteSlotIndex,
+		tokensAddedDuringStream:  from.tokensAddedDuringStream,
+		burstPeriodStartNanos:    -1,
 	}
-	s.restore(r, b, from.day.dateKey, from.month.dateKey)
-	r.bucketShares = append(r.bucketShares, s)
+	s.restore(r, b, from.day.dayOrMonthNumber, from.month.dayOrMonthNumber)
+	r.bucketReservations = append(r.bucketReservations, s)
 }
 
 // addSettledUsage adds the settled usage of other to w if both are the same day or month.
 func (w *calendarWindow) addSettledUsage(other *calendarWindow) {
-	if other == nil || other.dateKey != w.dateKey {
+	if other == nil || other.dayOrMonthNumber != w.dayOrMonthNumber {
 		return
 	}
 	w.requests += other.requests

@@ -21,9 +21,9 @@ func policyIndex(p *control.TenantConfig, s limits.BucketID) int {
 	return slices.IndexFunc(p.Policies, func(r control.Policy) bool { return r.ID() == s.Name })
 }
 
-// countsIn reports whether the request counts in a bucket. For a policy, that depends only on the
+// countsInBucket reports whether the request counts in a bucket. For a policy, that depends only on the
 // request's environment, not on when the policy was added.
-func (c *modelRequest) countsIn(p *control.TenantConfig, s limits.BucketID) bool {
+func (c *referenceRequest) countsInBucket(p *control.TenantConfig, s limits.BucketID) bool {
 	if s.Level == limits.Policy {
 		return p.Policies[policyIndex(p, s)].Spec.Applies(c.env)
 	}
@@ -86,9 +86,9 @@ func dailyRequestLimit(n int64) *manifest.Limits {
 	return &manifest.Limits{Daily: &manifest.Window{Requests: &n}}
 }
 
-// TestPolicyLimitIsExactAcrossEnvironments sends concurrent requests from environments that share the
+// TestEnvironmentsSharingPolicyBudgetUseItUpWithoutExceedingIt sends concurrent requests from environments that share the
 // budget of a policy.
-func TestPolicyLimitIsExactAcrossEnvironments(t *testing.T) {
+func TestEnvironmentsSharingPolicyBudgetUseItUpWithoutExceedingIt(t *testing.T) {
 	p := tenantConfig("UTC", nil)
 	p.Policies = []control.Policy{
 		{Name: "spend", Spec: manifest.Policy{Limits: &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(700))}}, Environments: []string{"prod", "test"}}},
@@ -143,7 +143,7 @@ func TestPolicyLimitIsExactAcrossEnvironments(t *testing.T) {
 
 // A policy that is added during the day, or removed and added again, counts the whole day's usage,
 // including open reservations.
-func TestNewPolicyCountsEarlierUsage(t *testing.T) {
+func TestLimitOfNewPolicyCountsUsageFromBeforeItWasAdded(t *testing.T) {
 	for name, envs := range map[string][]string{"all": nil, "one": {"prod"}} {
 		t.Run(name, func(t *testing.T) {
 			p := tenantConfig("UTC", nil)

@@ -27,8 +27,8 @@ const (
 	monthlyCost
 )
 
-// kindInfos holds the names and the error code of each Kind.
-var kindInfos = [...]struct {
+// limitKindInfos holds the names and the error code of each Kind.
+var limitKindInfos = [...]struct {
 	quantity string // name in status listings and headers
 	title    string // name at the start of an error message
 	code     bulkhead.Code
@@ -66,7 +66,7 @@ type Limit struct {
 // Describe returns a description such as "cost per day of project web (limit 5.00)".
 func (l Limit) Describe(tenant bulkhead.TenantID) string {
 	level, name := l.Bucket.displayName(tenant)
-	return kindInfos[l.Kind].quantity + " of " + level + " " + name + " (limit " + l.Kind.format(l.Max) + ")"
+	return limitKindInfos[l.Kind].quantity + " of " + level + " " + name + " (limit " + l.Kind.format(l.Max) + ")"
 }
 
 // HeaderValue returns the value of the x-bulkhead-limit header: the description of l, the remaining
@@ -112,7 +112,7 @@ const retryNever time.Duration = math.MaxInt64
 
 // refuse records that the request exceeds a limit. If it exceeds several, the one with the longest
 // wait is reported, so that the client does not retry in vain.
-func (eval *evaluation) refuse(r refusal) {
+func (eval *limitEvaluation) refuse(r refusal) {
 	switch {
 	case r.Max == 0 || int64(r.neededAmount) > r.Max:
 		r.retryAfter = retryNever
@@ -122,7 +122,7 @@ func (eval *evaluation) refuse(r refusal) {
 
 	r.policy = eval.expiringPolicies[r.Bucket]
 	if r.policy != nil {
-		r.retryAfter = min(r.retryAfter, time.Duration(r.policy.Until.UnixNano()-eval.cal.wallNanos))
+		r.retryAfter = min(r.retryAfter, time.Duration(r.policy.Until.UnixNano()-eval.cal.latestUnixNanos))
 	}
 
 	if !eval.refused || r.retryAfter > eval.refusal.retryAfter {
@@ -132,10 +132,10 @@ func (eval *evaluation) refuse(r refusal) {
 
 // clientError returns the error that tells the client which limit was exceeded and when to retry.
 func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency string) *bulkhead.Error {
-	now := time.Unix(0, cal.wallNanos)
+	now := time.Unix(0, cal.latestUnixNanos)
 	err := &bulkhead.Error{
 		Kind:  bulkhead.QuotaExhausted,
-		Code:  kindInfos[r.Kind].code,
+		Code:  limitKindInfos[r.Kind].code,
 		Limit: r.HeaderValue(tenant, r.remaining, now, r.retryAfter),
 	}
 
@@ -154,7 +154,7 @@ func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency s
 		value += " " + currency
 	}
 	level, name := r.Bucket.displayName(tenant)
-	fmt.Fprintf(&msg, "%s of %s exceeded for %s %q.", kindInfos[r.Kind].title, value, level, name)
+	fmt.Fprintf(&msg, "%s of %s exceeded for %s %q.", limitKindInfos[r.Kind].title, value, level, name)
 	if r.neededAmount > 0 {
 		fmt.Fprintf(&msg, " The request may need %s, with %s remaining.", r.Kind.format(int64(r.neededAmount)), r.Kind.format(r.remaining))
 	}
@@ -172,7 +172,7 @@ func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency s
 	return err
 }
 
-func errUnpriced() *bulkhead.Error {
+func errModelHasNoPrice() *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeModelUnpriced,
 		"The model has no price, but a budget applies to this request. Ask an administrator to add the model to the price book.")
 }

@@ -22,8 +22,8 @@ type Intent struct {
 func (l *Limiter) NewID() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.nextID++
-	return l.nextID - 1
+	l.nextReservationID++
+	return l.nextReservationID - 1
 }
 
 // Reapply recreates a reservation from the journal during recovery, without checking any limit. It uses the
@@ -39,10 +39,10 @@ func (l *Limiter) Reapply(in Intent) {
 		l.extendTo(r, in.Tokens, in.Cost)
 		return
 	}
-	if in.ID < l.firstIDAfterSnapshot {
+	if in.ID < l.firstReservationIDAfterSnapshot {
 		return
 	}
-	l.nextID = max(l.nextID, in.ID+1)
+	l.nextReservationID = max(l.nextReservationID, in.ID+1)
 	r := &Reservation{
 		ID: in.ID, Cost: in.Cost, tokens: in.Tokens, cost: in.Cost,
 		request: Request{Scope: in.Scope, Retry: in.Retry},
@@ -56,9 +56,9 @@ func (l *Limiter) extendTo(r *Reservation, tokens int64, cost bulkhead.Money) {
 	if moreTokens == 0 && moreCost == 0 {
 		return
 	}
-	for i := range r.bucketShares {
-		s := &r.bucketShares[i]
-		s.bucket.minute.expire(l.clockNanos)
+	for i := range r.bucketReservations {
+		s := &r.bucketReservations[i]
+		s.bucket.minuteWindow.expire(l.clockNanos)
 		s.extend(l.clockNanos, moreTokens, int64(moreCost))
 	}
 	r.tokens += moreTokens

@@ -16,19 +16,19 @@ import (
 // journalRecord is a simplified journal record. It holds either a reservation made before a provider call (an
 // intent) or the usage with which such a reservation ended.
 type journalRecord struct {
-	intent    *limits.Intent
-	id        uint64
-	tokens    int64
-	cost      bulkhead.Money
-	uncertain bool
+	intent       *limits.Intent
+	id           uint64
+	tokens       int64
+	cost         bulkhead.Money
+	usageUnknown bool
 }
 
-func replay(t *rapid.T, l *limits.Limiter, records []journalRecord) {
+func replayJournal(t *rapid.T, l *limits.Limiter, records []journalRecord) {
 	for _, r := range records {
 		switch {
 		case r.intent != nil:
 			l.Reapply(*r.intent)
-		case r.uncertain:
+		case r.usageUnknown:
 			l.SettleUncertainID(r.id, 0, 0)
 		default:
 			l.SettleID(r.id, r.tokens, r.cost)
@@ -78,8 +78,8 @@ func TestJournalReplayRebuildsSameCountersAsRunningLimiter(t *testing.T) {
 				if len(sent) > 0 {
 					r := take(&sent)
 					tokens, cost := live.Reserved(r)
-					rec := journalRecord{id: r.ID, tokens: tokens, cost: cost, uncertain: rapid.Bool().Draw(t, "unknown")}
-					if !rec.uncertain {
+					rec := journalRecord{id: r.ID, tokens: tokens, cost: cost, usageUnknown: rapid.Bool().Draw(t, "unknown")}
+					if !rec.usageUnknown {
 						rec.tokens, rec.cost = tokens/2, cost/3
 					}
 					live.Settle(r, rec.tokens, rec.cost)
@@ -113,7 +113,7 @@ func TestJournalReplayRebuildsSameCountersAsRunningLimiter(t *testing.T) {
 		slices.Sort(open)
 
 		checkRebuild := func(name string, snapshot []byte, records []journalRecord) {
-			l := rebuild(t, policy, snapshot, records, open)
+			l := rebuildLimiter(t, policy, snapshot, records, open)
 			if got := l.OpenIDs(); !slices.Equal(got, open) {
 				t.Fatalf("%s: open %v, live %v", name, got, open)
 			}
@@ -131,9 +131,9 @@ func TestJournalReplayRebuildsSameCountersAsRunningLimiter(t *testing.T) {
 	})
 }
 
-// rebuild creates a limiter as recovery does: it restores snapshot unless that is nil, replays the records,
+// rebuildLimiter creates a limiter as recovery does: it restores snapshot unless that is nil, replays the records,
 // and cancels all reservations that are not listed in open.
-func rebuild(t *rapid.T, cfg *control.TenantConfig, snapshot []byte, records []journalRecord, open []uint64) *limits.Limiter {
+func rebuildLimiter(t *rapid.T, cfg *control.TenantConfig, snapshot []byte, records []journalRecord, open []uint64) *limits.Limiter {
 	l, err := limits.New("acme", cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +143,7 @@ func rebuild(t *rapid.T, cfg *control.TenantConfig, snapshot []byte, records []j
 			t.Fatal(err)
 		}
 	}
-	replay(t, l, records)
+	replayJournal(t, l, records)
 	for _, id := range l.OpenIDs() {
 		if !slices.Contains(open, id) {
 			l.CancelID(id)
@@ -164,7 +164,7 @@ func remainingTokens(l *limits.Limiter, now time.Time) int64 {
 	return v.Reservation.Output
 }
 
-func TestReplayingLargerJournalEntryExtendsUnsettledReservation(t *testing.T) {
+func TestReplayingSameReservationWithMoreTokensRaisesReservedAmount(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
 	in := limits.Intent{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"}, ID: 7, Tokens: 60, Cost: 60, At: t0}
 	l.Reapply(in)

@@ -73,27 +73,27 @@ type Reservation struct {
 	Cost      bulkhead.Money
 
 	// The following fields are guarded by Limiter.mu.
-	request      Request
-	tokens       int64 // currently reserved tokens, including extensions
-	cost         bulkhead.Money
-	settled      bool
-	bucketShares []bucketShare // one per bucket that the request counts in
-	// inlineBucketShares is the backing array of bucketShares. It avoids an allocation unless a policy or an API
+	request            Request
+	tokens             int64 // currently reserved tokens, including extensions
+	cost               bulkhead.Money
+	settled            bool
+	bucketReservations []bucketReservation // one per bucket that the request counts in
+	// inlineBucketReservations is the backing array of bucketReservations. It avoids an allocation unless a policy or an API
 	// key adds further limits.
-	inlineBucketShares [4]bucketShare
+	inlineBucketReservations [4]bucketReservation
 }
 
-// bucketShare records where one set of limit counters (a bucket) counts a reservation: in which day, month and
+// bucketReservation records where one set of limit counters (a bucket) counts a reservation: in which day, month and
 // part of the per-minute window.
-type bucketShare struct {
+type bucketReservation struct {
 	bucket     *bucket
 	day, month *calendarWindow
-	// initialSlot is the 100 ms interval of the per-minute window that counts the initial reservation.
-	initialSlot int64
-	// extensionSlot is the 100 ms interval of the per-minute window that counts extensionTokens.
-	extensionSlot   int64
-	extensionTokens int64 // tokens that a running stream reserved after its start
-	burstRefundBase int64 // burst limiter state at admission, needed to undo a canceled request
+	// initialMinuteSlotIndex is the 100 ms interval of the per-minute window that counts the initial reservation.
+	initialMinuteSlotIndex int64
+	// extensionMinuteSlotIndex is the 100 ms interval of the per-minute window that counts tokensAddedDuringStream.
+	extensionMinuteSlotIndex int64
+	tokensAddedDuringStream  int64 // tokens that a running stream reserved after its start
+	burstPeriodStartNanos    int64 // burst limiter state at admission, needed to undo a canceled request
 }
 
 // requestCount returns the number of requests that r counts as: 1, or 0 for a retry.
@@ -104,8 +104,8 @@ func (r *Reservation) requestCount() int64 {
 	return 1
 }
 
-// evaluation accumulates the result of checking a request against all of its buckets.
-type evaluation struct {
+// limitEvaluation accumulates the result of checking a request against all of its buckets.
+type limitEvaluation struct {
 	request          Request
 	cal              *calendar
 	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
@@ -116,17 +116,17 @@ type evaluation struct {
 	availableOutputTokens            int64 // output tokens that fit beside the reservations of running requests
 	tightestLimit                    Wait  // the limit that determines availableOutputTokens
 
-	unpriced bool    // a budget applies, but the request has no price
-	refusal  refusal // valid if refused is set
-	refused  bool
-	wait     Wait // valid if mustWait is set
-	mustWait bool
+	budgetLacksPrice bool    // a budget applies, but the request has no price
+	refusal          refusal // valid if refused is set
+	refused          bool
+	wait             Wait // valid if mustWait is set
+	mustWait         bool
 }
 
-// limitOutput lowers the possible output to the amount that a token limit or budget leaves after the
+// capOutputTokens lowers the possible output to the amount that a token limit or budget leaves after the
 // prompt. current is the usage in the limit's window. retryAfter is the time until the request fits
 // into the settled usage, and nextChange the time until any usage leaves the window.
-func (eval *evaluation) limitOutput(b *bucket, kind Kind, current windowUsage, limit int64, retryAfter, nextChange time.Duration) {
+func (eval *limitEvaluation) capOutputTokens(b *bucket, kind Kind, current windowUsage, limit int64, retryAfter, nextChange time.Duration) {
 	// A token limit is treated as a budget in which every token costs 1.
 	prompt, price := bulkhead.Money(eval.request.InputTokens), bulkhead.Money(1)
 	if kind.isCost() {
@@ -162,15 +162,15 @@ func (eval *evaluation) limitOutput(b *bucket, kind Kind, current windowUsage, l
 }
 
 // waitFor records that the request must wait. The first reason is kept.
-func (eval *evaluation) waitFor(w Wait) {
+func (eval *limitEvaluation) waitFor(w Wait) {
 	if !eval.mustWait {
 		eval.wait, eval.mustWait = w, true
 	}
 }
 
-// outputToGrant returns the desired output tokens or, if the settled usage leaves fewer, as many as
+// outputTokensToGrant returns the desired output tokens or, if the settled usage leaves fewer, as many as
 // fit. It ignores open reservations, because waiting for them is better than shortening the output.
-func (eval *evaluation) outputToGrant() int64 {
+func (eval *limitEvaluation) outputTokensToGrant() int64 {
 	req := &eval.request
 	if eval.outputTokensIgnoringReservations >= req.OutputTokens {
 		return req.OutputTokens

@@ -36,10 +36,10 @@ func (l *Limiter) Snapshot() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := []byte{snapshotVersion}
-	for _, v := range [...]int64{l.clockNanos, unixNano(l.clockAdvancedAt), l.cal.wallNanos, l.cal.dayYYYYMMDD, l.cal.monthYYYYMM} {
+	for _, v := range [...]int64{l.clockNanos, unixNano(l.clockAdvancedAt), l.cal.latestUnixNanos, l.cal.dayYYYYMMDD, l.cal.monthYYYYMM} {
 		b = binary.AppendVarint(b, v)
 	}
-	b = binary.AppendUvarint(b, l.nextID)
+	b = binary.AppendUvarint(b, l.nextReservationID)
 
 	buckets := slices.SortedFunc(maps.Values(l.buckets), func(a, b *bucket) int {
 		return compareBucketIDs(a.id, b.id)
@@ -47,7 +47,7 @@ func (l *Limiter) Snapshot() []byte {
 	buckets = slices.DeleteFunc(buckets, func(bkt *bucket) bool { return bkt.day == nil })
 	b = binary.AppendUvarint(b, uint64(len(buckets)))
 	for _, bkt := range buckets {
-		bkt.minute.expire(l.clockNanos)
+		bkt.minuteWindow.expire(l.clockNanos)
 		b = appendBucket(b, bkt)
 	}
 
@@ -78,18 +78,18 @@ func appendBucket(b []byte, bkt *bucket) []byte {
 	b = append(b, byte(bkt.id.Level))
 	b = appendString(b, bkt.id.Project)
 	b = appendString(b, bkt.id.Name)
-	b = binary.AppendVarint(b, bkt.gcra.nextArrivalNanos)
-	b = binary.AppendVarint(b, bkt.gcra.resetAtNanos)
+	b = binary.AppendVarint(b, bkt.burstLimiter.nextArrivalNanos)
+	b = binary.AppendVarint(b, bkt.burstLimiter.busyPeriodStartNanos)
 	for _, w := range [...]*calendarWindow{bkt.day, bkt.month} {
-		b = binary.AppendVarint(b, w.dateKey)
+		b = binary.AppendVarint(b, w.dayOrMonthNumber)
 		b = binary.AppendVarint(b, w.requests)
 		b = appendCounter(b, w.tokens.used)
 		b = appendCounter(b, w.cost.used)
 	}
-	b = binary.AppendUvarint(b, uint64(bkt.minute.numSlots))
-	for i := range bkt.minute.numSlots {
-		s := bkt.minute.slot(i)
-		b = binary.AppendVarint(b, s.index)
+	b = binary.AppendUvarint(b, uint64(bkt.minuteWindow.numSlots))
+	for i := range bkt.minuteWindow.numSlots {
+		s := bkt.minuteWindow.slot(i)
+		b = binary.AppendVarint(b, s.intervalNumber)
 		b = binary.AppendVarint(b, s.lastAddedNanos)
 		b = binary.AppendVarint(b, s.requests)
 		b = appendCounter(b, s.tokens.used)
@@ -105,13 +105,13 @@ func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 	b = binary.AppendVarint(b, 1-r.requestCount())
 	b = binary.AppendVarint(b, r.tokens)
 	b = binary.AppendVarint(b, int64(r.cost))
-	base := len(r.inlineBucketShares)
-	for i := range r.bucketShares[:base] {
-		b = appendShare(b, &r.bucketShares[i])
+	base := len(r.inlineBucketReservations)
+	for i := range r.bucketReservations[:base] {
+		b = appendBucketReservation(b, &r.bucketReservations[i])
 	}
-	var optional []*bucketShare
-	for i := base; i < len(r.bucketShares); i++ {
-		if s := &r.bucketShares[i]; l.buckets[s.bucket.id] == s.bucket { // skip buckets that have been dropped
+	var optional []*bucketReservation
+	for i := base; i < len(r.bucketReservations); i++ {
+		if s := &r.bucketReservations[i]; l.buckets[s.bucket.id] == s.bucket { // skip buckets that have been dropped
 			optional = append(optional, s)
 		}
 	}
@@ -120,13 +120,13 @@ func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 		b = append(b, byte(s.bucket.id.Level))
 		b = appendString(b, s.bucket.id.Project)
 		b = appendString(b, s.bucket.id.Name)
-		b = appendShare(b, s)
+		b = appendBucketReservation(b, s)
 	}
 	return b
 }
 
-func appendShare(b []byte, s *bucketShare) []byte {
-	for _, v := range [...]int64{s.day.dateKey, s.month.dateKey, s.initialSlot, s.extensionSlot, s.extensionTokens, s.burstRefundBase} {
+func appendBucketReservation(b []byte, s *bucketReservation) []byte {
+	for _, v := range [...]int64{s.day.dayOrMonthNumber, s.month.dayOrMonthNumber, s.initialMinuteSlotIndex, s.extensionMinuteSlotIndex, s.tokensAddedDuringStream, s.burstPeriodStartNanos} {
 		b = binary.AppendVarint(b, v)
 	}
 	return b
@@ -145,13 +145,13 @@ func (l *Limiter) Restore(snapshot []byte) error {
 	if last := d.varint(); last != 0 {
 		l.clockAdvancedAt = time.Unix(0, last)
 	}
-	l.cal.wallNanos = d.varint()
+	l.cal.latestUnixNanos = d.varint()
 	l.cal.dayYYYYMMDD = d.varint()
 	l.cal.monthYYYYMM = d.varint()
-	l.cal.started = l.cal.wallNanos != 0
+	l.cal.started = l.cal.latestUnixNanos != 0
 	l.cal.dayEndNanos = 0 // recompute the day in the currently configured time zone
-	l.nextID = d.uvarint()
-	l.firstIDAfterSnapshot = l.nextID
+	l.nextReservationID = d.uvarint()
+	l.firstReservationIDAfterSnapshot = l.nextReservationID
 
 	policyLimits := l.removePolicyBuckets()
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
@@ -247,7 +247,7 @@ func (d *snapshotDecoder) bucket(l *Limiter) {
 		return
 	}
 	b := l.bucket(id)
-	b.gcra = gcra{nextArrivalNanos: d.varint(), resetAtNanos: d.varint()}
+	b.burstLimiter = gcra{nextArrivalNanos: d.varint(), busyPeriodStartNanos: d.varint()}
 	b.day, b.month = d.window(), d.window()
 	var previous int64 = -1
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
@@ -255,20 +255,20 @@ func (d *snapshotDecoder) bucket(l *Limiter) {
 		last := d.nonNegative()
 		requests := d.nonNegative()
 		used := d.counter()
-		if index <= previous || last/slotSpan != index || last > l.clockNanos {
+		if index <= previous || last/minuteSlotNanos != index || last > l.clockNanos {
 			d.fail()
 			return
 		}
 		previous = index
-		s := b.minute.currentSlot(last)
+		s := b.minuteWindow.currentSlot(last)
 		s.requests, s.tokens.used = requests, used
-		b.minute.requests += requests
-		b.minute.tokens.used = b.minute.tokens.used.plus(used)
+		b.minuteWindow.requests += requests
+		b.minuteWindow.tokens.used = b.minuteWindow.tokens.used.plus(used)
 	}
 }
 
 func (d *snapshotDecoder) window() *calendarWindow {
-	w := &calendarWindow{dateKey: d.varint(), requests: d.nonNegative()}
+	w := &calendarWindow{dayOrMonthNumber: d.varint(), requests: d.nonNegative()}
 	w.tokens.used, w.cost.used = d.counter(), d.counter()
 	return w
 }
@@ -278,70 +278,70 @@ func (d *snapshotDecoder) reservation(l *Limiter) {
 	r := &Reservation{ID: d.uvarint()}
 	r.request = Request{Scope: Scope{Project: d.string(), Env: d.string(), Account: d.string()}, Retry: d.varint() != 0}
 	r.tokens, r.cost = d.nonNegative(), bulkhead.Money(d.nonNegative())
-	r.bucketShares = r.inlineBucketShares[:0]
+	r.bucketReservations = r.inlineBucketReservations[:0]
 	for _, id := range BaseBuckets(r.request.Scope) {
-		d.share(r, l.bucket(id))
+		d.bucketReservation(r, l.bucket(id))
 	}
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		id := BucketID{Level: Level(d.byte())}
 		id.Project, id.Name = d.string(), d.string()
-		d.share(r, l.buckets[id])
+		d.bucketReservation(r, l.buckets[id])
 	}
 	if d.err != nil {
 		return
 	}
-	if _, twice := l.openReservations[r.ID]; twice || r.ID >= l.nextID {
+	if _, twice := l.openReservations[r.ID]; twice || r.ID >= l.nextReservationID {
 		d.fail()
 		return
 	}
 	l.openReservations[r.ID] = r
 }
 
-// share reads in which time windows of the bucket b the reservation r is counted, and restores that. b is
+// bucketReservation reads in which time windows of the bucket b the reservation r is counted, and restores that. b is
 // nil if the bucket no longer exists.
-func (d *snapshotDecoder) share(r *Reservation, b *bucket) {
+func (d *snapshotDecoder) bucketReservation(r *Reservation, b *bucket) {
 	day, month := d.varint(), d.varint()
-	s := bucketShare{initialSlot: d.varint(), extensionSlot: d.varint(), extensionTokens: d.nonNegative(), burstRefundBase: d.varint()}
-	if d.err != nil || s.extensionTokens > r.tokens {
+	s := bucketReservation{initialMinuteSlotIndex: d.varint(), extensionMinuteSlotIndex: d.varint(), tokensAddedDuringStream: d.nonNegative(), burstPeriodStartNanos: d.varint()}
+	if d.err != nil || s.tokensAddedDuringStream > r.tokens {
 		d.fail()
 		return
 	}
 	if b != nil {
 		s.restore(r, b, day, month)
-		r.bucketShares = append(r.bucketShares, s)
+		r.bucketReservations = append(r.bucketReservations, s)
 	}
 }
 
 // restore reconnects s, read from a snapshot, to the bucket b and to its counters for the given day (YYYYMMDD) and
 // month (YYYYMM). If that day or month has already ended, s gets separate counters that affect no limit.
-func (s *bucketShare) restore(r *Reservation, b *bucket, day, month int64) {
+func (s *bucketReservation) restore(r *Reservation, b *bucket, day, month int64) {
 	s.bucket = b
 	s.day, s.month = b.day, b.month
-	if s.day == nil || s.day.dateKey != day {
-		s.day = &calendarWindow{dateKey: day, requests: r.requestCount()}
+	if s.day == nil || s.day.dayOrMonthNumber != day {
+		s.day = &calendarWindow{dayOrMonthNumber: day, requests: r.requestCount()}
 	}
-	if s.month == nil || s.month.dateKey != month {
-		s.month = &calendarWindow{dateKey: month, requests: r.requestCount()}
+	if s.month == nil || s.month.dayOrMonthNumber != month {
+		s.month = &calendarWindow{dayOrMonthNumber: month, requests: r.requestCount()}
 	}
-	s.restoreReserved(r)
+	s.restoreReservedAmounts(r)
 }
 
-// restoreReserved adds the tokens and cost that r holds to the minute, day and month counters of s after a
+// restoreReservedAmounts adds the tokens and cost that r holds to the minute, day and month counters of s after a
 // snapshot was loaded. It leaves the request counts alone, because the snapshot already includes r in them.
-func (s *bucketShare) restoreReserved(r *Reservation) {
+func (s *bucketReservation) restoreReservedAmounts(r *Reservation) {
 	b := s.bucket
 	b.inFlight += r.requestCount()
 	for _, w := range [...]*calendarWindow{s.day, s.month} {
 		w.reserve(0, r.tokens, int64(r.cost))
 	}
 	hold := func(at, tokens int64) {
-		if slot := b.minute.find(at); slot != nil {
+		if slot := b.minuteWindow.find(at); slot != nil {
 			slot.tokens.reserved.add(tokens)
-			b.minute.tokens.reserved.add(tokens)
+			b.minuteWindow.tokens.reserved.add(tokens)
 		}
 	}
-	hold(s.initialSlot, r.tokens-s.extensionTokens)
-	if s.extensionTokens > 0 {
-		hold(s.extensionSlot, s.extensionTokens)
+	hold(s.initialMinuteSlotIndex, r.tokens-s.tokensAddedDuringStream)
+	if s.tokensAddedDuringStream > 0 {
+		hold(s.extensionMinuteSlotIndex, s.tokensAddedDuringStream)
 	}
 }

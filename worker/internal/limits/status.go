@@ -41,12 +41,12 @@ func (b *bucket) forEachStatus(clock int64, cal *calendar, yield func(Status)) {
 		}
 		yield(Status{b.limit(kind, limit), used, reserved, reset})
 	}
-	limits, empty := &b.limits, b.minute.timeUntilEmpty(clock)
-	add(requestsPerMinute, limits.requestsPerMinute, b.minute.requests, 0, empty)
+	limits, empty := &b.limits, b.minuteWindow.timeUntilEmpty(clock)
+	add(requestsPerMinute, limits.requestsPerMinute, b.minuteWindow.requests, 0, empty)
 	if limits.hasBurst() {
-		add(burst, limits.burst+1, limits.burst+1-b.gcra.remaining(clock, limits), 0, time.Duration(max(0, b.gcra.nextArrivalNanos-clock)))
+		add(burst, limits.burst+1, limits.burst+1-b.burstLimiter.remaining(clock, limits), 0, time.Duration(max(0, b.burstLimiter.nextArrivalNanos-clock)))
 	}
-	add(tokensPerMinute, limits.tokensPerMinute, b.minute.tokens.used.int64(), b.minute.tokens.reserved.int64(), empty)
+	add(tokensPerMinute, limits.tokensPerMinute, b.minuteWindow.tokens.used.int64(), b.minuteWindow.tokens.reserved.int64(), empty)
 	add(concurrency, limits.concurrency, 0, b.inFlight, 0)
 	addWindow := func(w *calendarWindow, values windowLimits, requests, tokens, cost Kind) {
 		add(requests, values.requests, w.requests, 0, 0)
@@ -111,8 +111,8 @@ func (l *Limiter) List(filter Scope, now time.Time) []control.LimitStatus {
 	var found []Status
 	for id, b := range l.buckets {
 		if l.matchesFilter(id, filter) {
-			b.minute.expire(l.clockNanos)
-			b.rollWindows(&l.cal)
+			b.minuteWindow.expire(l.clockNanos)
+			b.startNewDayOrMonthIfDue(&l.cal)
 			b.forEachStatus(l.clockNanos, &l.cal, func(status Status) { found = append(found, status) })
 		}
 	}
@@ -125,7 +125,7 @@ func (l *Limiter) List(filter Scope, now time.Time) []control.LimitStatus {
 	out := make([]control.LimitStatus, len(found))
 	for i, status := range found {
 		out[i] = control.LimitStatus{
-			Limit:       kindInfos[status.Kind].quantity,
+			Limit:       limitKindInfos[status.Kind].quantity,
 			Max:         status.Kind.format(status.Max),
 			Used:        status.Kind.format(status.Used),
 			Reserved:    status.Kind.format(status.Reserved),

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// configWithAllLevels returns a configuration with limits at every level. key_a may make two requests a day.
-func configWithAllLevels() *control.TenantConfig {
+// configWithLimitsAtEveryLevel returns a configuration with limits at every level. key_a may make two requests a day.
+func configWithLimitsAtEveryLevel() *control.TenantConfig {
 	p := tenantConfig("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(1000))}, Concurrency: new(int64(4))})
 	p.Projects = map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {Limits: dailyRequestLimit(100)}, "test": {Limits: dailyRequestLimit(1000)}}}}
 	p.Accounts = []control.Account{accountWithLimits(dailyRequestLimit(50))}
@@ -25,7 +25,7 @@ func configWithAllLevels() *control.TenantConfig {
 }
 
 func TestListFiltersLimitsAndSortsByUtilization(t *testing.T) {
-	l, err := limits.New("acme", configWithAllLevels())
+	l, err := limits.New("acme", configWithLimitsAtEveryLevel())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestListFiltersLimitsAndSortsByUtilization(t *testing.T) {
 
 // A key's limits apply to that key only. They survive a restart and end when the key is revoked.
 func TestKeyLimitsApplyToThatKeyOnly(t *testing.T) {
-	p := configWithAllLevels()
+	p := configWithLimitsAtEveryLevel()
 	l, err := limits.New("acme", p)
 	if err != nil {
 		t.Fatal(err)

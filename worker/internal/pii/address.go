@@ -12,7 +12,7 @@ const firstCJKRune = 0x2e80
 
 // scanAtSign looks for a password in a URL or an email address around the "@" at offset at. It returns the offset
 // of the last byte that it has consumed; the search continues after it.
-func (f *finder) scanAtSign(at int) int {
+func (f *sensitiveValueFinder) scanAtSign(at int) int {
 	m := f.masker
 	if m.secret != nil {
 		if start, end := findURLPassword(f.text, at); end > 0 {
@@ -28,13 +28,13 @@ func (f *finder) scanAtSign(at int) int {
 }
 
 // findEmail returns the email address around the "@" at offset at. end is 0 if there is none.
-func (f *finder) findEmail(at int) (start, end int) {
+func (f *sensitiveValueFinder) findEmail(at int) (start, end int) {
 	before, after := f.text[f.lastMatchEnd:at], f.text[at+1:]
 	lastOfLocal, _ := utf8.DecodeLastRuneInString(f.text[:at])
 	firstOfDomain, _ := utf8.DecodeRuneInString(after)
 
-	local := before[len(strings.TrimRightFunc(before, emailRunes("_.%+-'", lastOfLocal))):]
-	domain := after[:len(after)-len(strings.TrimLeftFunc(after, emailRunes("_.-", firstOfDomain)))]
+	local := before[len(strings.TrimRightFunc(before, emailRunePredicate("_.%+-'", lastOfLocal))):]
+	domain := after[:len(after)-len(strings.TrimLeftFunc(after, emailRunePredicate("_.-", firstOfDomain)))]
 	domain = strings.TrimRightFunc(domain, func(r rune) bool { return !unicode.IsLetter(r) })
 	if local == "" || local == "git" || !isMailDomain(domain) {
 		return 0, 0
@@ -42,9 +42,9 @@ func (f *finder) findEmail(at int) (start, end int) {
 	return at - len(local), at + 1 + len(domain)
 }
 
-// emailRunes returns a predicate for the characters on one side of an email address's "@". A script
+// emailRunePredicate returns a predicate for the characters on one side of an email address's "@". A script
 // without spaces ends the address, unless the character next to the "@" belongs to such a script.
-func emailRunes(punctuation string, nextToAtSign rune) func(rune) bool {
+func emailRunePredicate(punctuation string, nextToAtSign rune) func(rune) bool {
 	return func(r rune) bool {
 		if isAlphanumeric(r) || unicode.IsMark(r) {
 			return r < firstCJKRune || nextToAtSign >= firstCJKRune
@@ -71,7 +71,7 @@ func isMailDomain(domain string) bool {
 
 // matchIP looks for an IP address that contains the sequence of digits run. It ignores version numbers with four
 // parts.
-func (f *finder) matchIP(run digitRun) (found match, ok bool) {
+func (f *sensitiveValueFinder) matchIP(run digitRun) (found match, ok bool) {
 	s, next := f.text, run.lastOffset+1
 	continues := next < len(s) && (s[next] == '.' || s[next] == ':' || isLetter(s[next]))
 	if !continues && !f.followsColon(run) {

@@ -42,7 +42,7 @@ func readCorpus(t *testing.T, name string) (samples []corpusSample) {
 // A value counts as found if its own detector covers all of it. A match counts as a false positive if
 // it overlaps no value of its detector.
 func TestPrecisionOfDetectorsOnIndependentCorpusIsAtLeast93Percent(t *testing.T) {
-	masker := allDetectors()
+	masker := maskerWithAllDetectors()
 	right, missed := map[string]float64{}, map[string]float64{}
 	wrong, faults := map[string]float64{}, map[string][]string{}
 	for _, s := range readCorpus(t, "documents") {
@@ -74,7 +74,7 @@ func TestPrecisionOfDetectorsOnIndependentCorpusIsAtLeast93Percent(t *testing.T)
 }
 
 // The prompt injection heuristics were not tuned on the texts of this corpus.
-func TestPrecisionOfInjectionOnIndependentCorpusIsAsDocumented(t *testing.T) {
+func TestPrecisionOfPromptInjectionDetectorOnIndependentCorpusIsAsDocumented(t *testing.T) {
 	masker := newMasker(manifest.Masking{Detectors: []string{manifest.Injection}})
 	found, all := map[bool]int{}, map[bool]int{}
 	for _, s := range readCorpus(t, "injections") {

@@ -14,15 +14,15 @@ const (
 	keywordContextBytes = 48
 )
 
-// detectorTriggerBytes is 1 for the bytes at which the search for sensitive values takes a closer look. They are
+// sensitiveValueHintBytes is 1 for the bytes at which the search for sensitive values takes a closer look. They are
 // common in such values and rare in other text: digits, "@", one character of each secret's prefix, and the
 // first UTF-8 bytes of digits in other scripts.
-var detectorTriggerBytes = func() (table [256]byte) {
+var sensitiveValueHintBytes = func() (table [256]byte) {
 	for _, c := range []byte("0123456789@\xd9\xdb\xdf\xe0\xe1\xea\xef\xf0") {
 		table[c] = 1
 	}
 	for _, kind := range secretKinds {
-		table[kind.prefix[kind.triggerCharIndex]] = 1
+		table[kind.prefix[kind.rareCharIndex]] = 1
 	}
 	return table
 }()
@@ -32,9 +32,9 @@ func isLetter(c byte) bool   { return c|0x20-'a' < 26 }
 func isUpper(c byte) bool    { return c-'A' < 26 }
 func isWordByte(c byte) bool { return isDigit(c) || isLetter(c) || c == '_' }
 
-// finder searches one text for sensitive values with the built-in detectors, such as those for card numbers and
+// sensitiveValueFinder searches one text for sensitive values with the built-in detectors, such as those for card numbers and
 // email addresses.
-type finder struct {
+type sensitiveValueFinder struct {
 	masker        *Masker
 	text          string
 	jsonFieldName string // name of the JSON member that holds the text
@@ -44,14 +44,14 @@ type finder struct {
 
 // run searches the text and collects the sensitive values in f.matches, in order and without overlaps. It stops
 // and returns false at a non-ASCII digit, because such digits must be converted to ASCII first.
-func (f *finder) run() bool {
+func (f *sensitiveValueFinder) run() bool {
 	s := f.text
 	for i := 0; i < len(s); i++ {
-		for i+4 < len(s) && detectorTriggerBytes[s[i]]|detectorTriggerBytes[s[i+1]]|
-			detectorTriggerBytes[s[i+2]]|detectorTriggerBytes[s[i+3]] == 0 {
+		for i+4 < len(s) && sensitiveValueHintBytes[s[i]]|sensitiveValueHintBytes[s[i+1]]|
+			sensitiveValueHintBytes[s[i+2]]|sensitiveValueHintBytes[s[i+3]] == 0 {
 			i += 4
 		}
-		if detectorTriggerBytes[s[i]] == 0 {
+		if sensitiveValueHintBytes[s[i]] == 0 {
 			continue
 		}
 
@@ -75,7 +75,7 @@ func (f *finder) run() bool {
 
 // addMatch records a match, unless it overlaps the previous one. It returns the offset of its last
 // byte, after which the search continues.
-func (f *finder) addMatch(found match) int {
+func (f *sensitiveValueFinder) addMatch(found match) int {
 	if found.start >= f.lastMatchEnd {
 		f.matches = append(f.matches, found)
 		f.lastMatchEnd = found.end
@@ -94,7 +94,7 @@ func (r digitRun) numDigits() int  { return r.lastOffset - r.firstOffset + 1 }
 
 // scanDigits looks for a sensitive value that contains the run of digits starting at i. It returns the offset
 // of the last byte that has been dealt with.
-func (f *finder) scanDigits(i int) int {
+func (f *sensitiveValueFinder) scanDigits(i int) int {
 	s := f.text
 	run := digitRun{wordStart: i, firstOffset: i, lastOffset: i}
 	for run.wordStart > f.lastMatchEnd && run.numLetters() < maxLettersBeforeDigits && isLetter(s[run.wordStart-1]) {
@@ -105,7 +105,7 @@ func (f *finder) scanDigits(i int) int {
 	}
 
 	insideWord := run.wordStart > 0 && (isLetter(s[run.wordStart-1]) || isDigit(s[run.wordStart-1]))
-	if insideWord || f.isShortLoneNumber(run) {
+	if insideWord || f.isTooShortToBeSensitive(run) {
 		return run.lastOffset
 	}
 	if found, ok := f.matchDigitRun(run); ok {
@@ -114,9 +114,9 @@ func (f *finder) scanDigits(i int) int {
 	return run.lastOffset
 }
 
-// isShortLoneNumber reports whether run is too short to be a sensitive value and nothing continues it. This is
+// isTooShortToBeSensitive reports whether run is too short to be a sensitive value and nothing continues it. This is
 // the fast path for most numbers in prose and code.
-func (f *finder) isShortLoneNumber(run digitRun) bool {
+func (f *sensitiveValueFinder) isTooShortToBeSensitive(run digitRun) bool {
 	s, last := f.text, run.lastOffset
 	if last+3 >= len(s) || run.numDigits() > 5 || run.numLetters() == 2 { // two letters may start an IBAN
 		return false
@@ -127,12 +127,12 @@ func (f *finder) isShortLoneNumber(run digitRun) bool {
 
 // followsColon reports whether the digits of run come after a colon, and so may be a group of an IPv6 address
 // other than the first.
-func (f *finder) followsColon(run digitRun) bool {
+func (f *sensitiveValueFinder) followsColon(run digitRun) bool {
 	return run.wordStart > 0 && f.text[run.wordStart-1] == ':'
 }
 
 // matchDigitRun tries every enabled detector whose values can contain run.
-func (f *finder) matchDigitRun(run digitRun) (found match, ok bool) {
+func (f *sensitiveValueFinder) matchDigitRun(run digitRun) (found match, ok bool) {
 	m := f.masker
 	if m.secret != nil {
 		if end := telegramTokenEnd(f.text, run); end > 0 {
@@ -158,18 +158,18 @@ func (f *finder) matchDigitRun(run digitRun) (found match, ok bool) {
 }
 
 // matchIDFormat looks for an identifier of letters and digits whose first digits are run.
-func (f *finder) matchIDFormat(run digitRun) (found match, ok bool) {
+func (f *sensitiveValueFinder) matchIDFormat(run digitRun) (found match, ok bool) {
 	start, letters := run.wordStart, run.numLetters()
 	if letters == 0 {
 		start, letters = f.findSeparatedLetterPrefix(run.firstOffset)
 	}
-	for _, candidate := range f.masker.formatsByPrefixLen[letters] {
-		if run.numDigits() < candidate.minDigits {
+	for _, candidate := range f.masker.idFormatsByLeadingLetters[letters] {
+		if run.numDigits() < candidate.minLeadingDigits {
 			continue
 		}
 		format := candidate.format
 		end, value := format.match(f.text, start)
-		if end > 0 && (format.isValid == nil || format.isValid(value)) && f.hasKeyword(format.keywords, start) {
+		if end > 0 && (format.isValid == nil || format.isValid(value)) && f.isPrecededByKeyword(format.keywords, start) {
 			return match{candidate.detector, start, end}, true
 		}
 	}
@@ -178,7 +178,7 @@ func (f *finder) matchIDFormat(run digitRun) (found match, ok bool) {
 
 // findSeparatedLetterPrefix finds a word of one or two capitals that a space or hyphen separates from the digit
 // at i, as in "AB 12 34 56 C". Without such a word it returns i and 0.
-func (f *finder) findSeparatedLetterPrefix(i int) (start, letters int) {
+func (f *sensitiveValueFinder) findSeparatedLetterPrefix(i int) (start, letters int) {
 	s := f.text
 	_, gap := utf8.DecodeLastRuneInString(s[:i])
 	if i <= f.lastMatchEnd+gap || spaceOrHyphenLen(s[i-gap:]) == 0 {
@@ -198,9 +198,9 @@ func (f *finder) findSeparatedLetterPrefix(i int) (start, letters int) {
 
 // matchNumber looks for a sensitive value that consists only of digits, in one or more groups, and starts
 // with run.
-func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
+func (f *sensitiveValueFinder) matchNumber(run digitRun) (found match, ok bool) {
 	s, start := f.text, run.firstOffset
-	if isFractionOrUUIDPart(s, start) || (run.numDigits() < minDigits && !mayHaveNextGroup(s, run.lastOffset)) {
+	if isFractionOrUUIDPart(s, start) || (run.numDigits() < minIdentifierDigits && !mayBeFollowedByDigitGroup(s, run.lastOffset)) {
 		return match{}, false
 	}
 	if start > 0 && s[start-1] == '+' {
@@ -210,7 +210,7 @@ func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
 		}
 	}
 
-	if found, ok := f.matchNumberKind(start); ok {
+	if found, ok := f.matchNumericIdentifier(start); ok {
 		return found, true
 	}
 	if f.masker.phone == nil {
@@ -220,13 +220,13 @@ func (f *finder) matchNumber(run digitRun) (found match, ok bool) {
 	return match{f.masker.phone, from, to}, to > 0
 }
 
-// matchNumberKind returns the longest number at offset start that is a valid identifier of an enabled kind
+// matchNumericIdentifier returns the longest number at offset start that is a valid identifier of an enabled kind
 // in numberKinds, such as a card number.
-func (f *finder) matchNumberKind(start int) (found match, ok bool) {
+func (f *sensitiveValueFinder) matchNumericIdentifier(start int) (found match, ok bool) {
 	var groups digitGroups
 	groups.read(f.text, start, 1)
-	for n := groups.numDigits; n >= minDigits; n-- {
-		end := groups.endOffsetByDigits[n]
+	for n := groups.numDigits; n >= minIdentifierDigits; n-- {
+		end := groups.endOffsetByDigitCount[n]
 		if end == 0 || isDecimalOrDate(f.text[start:end], n) {
 			continue
 		}
@@ -234,7 +234,7 @@ func (f *finder) matchNumberKind(start int) (found match, ok bool) {
 		for _, candidate := range f.masker.numberKindsByLength[n] {
 			kind := candidate.kind
 			plausible := kind.detector == "card" || hasVariedDigits(digits) // test cards have repetitive digits
-			if plausible && kind.isValid(digits) && f.hasKeyword(kind.keywords, start) {
+			if plausible && kind.isValid(digits) && f.isPrecededByKeyword(kind.keywords, start) {
 				return match{candidate.detector, start, end}, true
 			}
 		}
@@ -251,8 +251,8 @@ func isFractionOrUUIDPart(s string, i int) bool {
 	return i >= 24 && s[i-1] == '-' && s[i-6] == '-' && s[i-11] == '-' && s[i-16] == '-'
 }
 
-// mayHaveNextGroup reports whether another group of digits may follow the digit at last.
-func mayHaveNextGroup(s string, last int) bool {
+// mayBeFollowedByDigitGroup reports whether another group of digits may follow the digit at last.
+func mayBeFollowedByDigitGroup(s string, last int) bool {
 	if last+2 >= len(s) {
 		return false
 	}
@@ -275,9 +275,9 @@ func isDecimalOrDate(text string, digits int) bool {
 	return dayFirst || yearFirst
 }
 
-// hasKeyword reports whether one of the space-separated keywords starts a word shortly before offset
+// isPrecededByKeyword reports whether one of the space-separated keywords starts a word shortly before offset
 // i or in the field's name. It returns true if there are no keywords.
-func (f *finder) hasKeyword(keywords string, i int) bool {
+func (f *sensitiveValueFinder) isPrecededByKeyword(keywords string, i int) bool {
 	if keywords == "" {
 		return true
 	}

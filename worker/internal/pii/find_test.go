@@ -12,13 +12,13 @@ import (
 	"github.com/nyaruka/phonenumbers"
 )
 
-// allDetectors returns a Masker with every built-in detector.
-func allDetectors() *Masker {
+// maskerWithAllDetectors returns a Masker with every built-in detector.
+func maskerWithAllDetectors() *Masker {
 	return New([]Rule{{ID: "house", Masking: &manifest.Masking{Detectors: manifest.Detectors()}}})
 }
 
-// knownValues holds sample values of each detector, from standards and vendors' test pages.
-var knownValues = map[string][]string{
+// sampleValuesByDetector holds sample values of each detector, from standards and vendors' test pages.
+var sampleValuesByDetector = map[string][]string{
 	"card": {"4539148803436467", "4539 1488 0343 6467", "4539-1488-0343-6467", "378282246310005", "3782 822463 10005", "5555555555554444", "2223003122003222", "6011111111111117",
 		"3530111333300000", "30569309025904", "6200000000000005", "2200000000000004", "４５３９１４８８０３４３６４６７", "٤٥٣٩١٤٨٨٠٣٤٣٦٤٦٧", "4539\u00a01488\u00a00343\u00a06467", "4539\u200b1488\u200b0343\u200b6467"},
 	"iban":  {"KZ86125KZT5004100100", "GB29 NWBK 6016 1331 9268 19", "DE89370400440532013000", "FR14 2004 1010 0505 0001 3M02 606", "MT84MALT011000012345MTLCAST001S", "de89 3704 0044 0532 0130 00", `DE89\u00a0 3704 0044 0532 0130 00`},
@@ -33,8 +33,8 @@ var knownValues = map[string][]string{
 		"eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxMjM0NTY3ODkwIn0.dozjgNryP4J3jVmNHl0w5N", "https://ann:hunter2@db.example/x"},
 }
 
-// lookalikes holds texts that resemble sensitive values, such as card numbers, but contain none.
-var lookalikes = []string{
+// harmlessLookalikeTexts holds texts that resemble sensitive values, such as card numbers, but contain none.
+var harmlessLookalikeTexts = []string{
 	"order 4539148803436468 of 2024-01-02 12:30:45", "0.4539148803436467", "v1.2.3.4", "version 10.0.1.2", "550e8400-e29b-41d4-a716-446655440000", "commit 4539148803436467abcdef0123456789abcdef01",
 	"1735689600 1735689600000 1735689600000000", "ISBN 978-3-16-148410-0", "@media (min-width: 1200px)", "logo@2x.png", "npm i left-pad@1.3.0", "git@github.com:org/repo.git", "12:30:45", "std::vector<int> x1",
 	"GB29 is a postcode, KZ86 a plate", "sk-learn 1.4", "127.0.0.1:8080", "3.14159265358979323846", "10 000 000 000 000 tenge", "passport control at 10:00", "2024 01 02 03 04 05", "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12",
@@ -42,8 +42,8 @@ var lookalikes = []string{
 }
 
 func TestSampleSensitiveValuesAreDetectedAndLookalikesAreNot(t *testing.T) {
-	masker := allDetectors()
-	for name, list := range knownValues {
+	masker := maskerWithAllDetectors()
+	for name, list := range sampleValuesByDetector {
 		for _, v := range list {
 			for _, frame := range []string{"%", "счёт: % или нет", `"%",`, "(%)", "a=%;", "卡号%。"} {
 				text := strings.Replace(frame, "%", v, 1)
@@ -60,15 +60,15 @@ func TestSampleSensitiveValuesAreDetectedAndLookalikesAreNot(t *testing.T) {
 			}
 		}
 	}
-	for _, text := range lookalikes {
+	for _, text := range harmlessLookalikeTexts {
 		if found := masker.find(text, ""); len(found) > 0 {
 			t.Errorf("%q: found %v", text, describeMatches(text, found))
 		}
 	}
 }
 
-func TestTimestampsAndFractionsAreRarelyFalsePositives(t *testing.T) {
-	masker, r := allDetectors(), rand.New(rand.NewPCG(3, 4))
+func TestTimestampsAndFractionsAreRarelyMistakenForSensitiveNumbers(t *testing.T) {
+	masker, r := maskerWithAllDetectors(), rand.New(rand.NewPCG(3, 4))
 	found := 0
 	const n = 20000
 	for i := range n {

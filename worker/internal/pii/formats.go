@@ -44,9 +44,9 @@ var idFormats = [...]idFormat{
 	{"passport", "passport, Germany", "LAAAAAAAA", isGermanPassportNumber, passportKeywords},
 }
 
-// prefixBounds returns how many letters can precede the first digit of a value, and the minimum length of
+// leadingLetterAndDigitCounts returns how many letters can precede the first digit of a value, and the minimum length of
 // its first run of digits.
-func (f *idFormat) prefixBounds() (minLetters, maxLetters, firstDigits int) {
+func (f *idFormat) leadingLetterAndDigitCounts() (minLetters, maxLetters, firstDigits int) {
 	rest := strings.TrimLeft(f.template, "L?")
 	minLetters = strings.Count(strings.TrimSuffix(f.template, rest), "L")
 	maxLetters = minLetters + len(rest) - len(strings.TrimLeft(rest, "A"))
@@ -100,7 +100,7 @@ func isOneOf(c byte, set string) bool { return strings.IndexByte(set, c) >= 0 }
 
 // digitsOf returns the digits in text as values from 0 to 9.
 func digitsOf(text string) []byte {
-	digits := make([]byte, 0, maxDigits)
+	digits := make([]byte, 0, maxIdentifierDigits)
 	for i := range len(text) {
 		if isDigit(text[i]) {
 			digits = append(digits, text[i]-'0')

@@ -5,19 +5,19 @@ import (
 	"unicode/utf8"
 )
 
-// A sensitive value that consists only of digits has from minDigits to maxDigits of them.
+// A sensitive value that consists only of digits has from minLeadingDigits to maxIdentifierDigits of them.
 const (
-	minDigits = 7
-	maxDigits = 20
+	minIdentifierDigits = 7
+	maxIdentifierDigits = 20
 )
 
 // digitGroups is a number whose digits may be written in groups, such as 4539 1488 0343 6467.
 type digitGroups struct {
-	digits    [maxDigits]byte // values from 0 to 9
-	numDigits int             // number of digits
-	numGroups int             // number of groups
-	// endOffsetByDigits[n] is the text offset after the nth digit if an identifier can end there, and otherwise 0.
-	endOffsetByDigits [maxDigits + 1]int
+	digits    [maxIdentifierDigits]byte // values from 0 to 9
+	numDigits int                       // number of digits
+	numGroups int                       // number of groups
+	// endOffsetByDigitCount[n] is the text offset after the nth digit if an identifier can end there, and otherwise 0.
+	endOffsetByDigitCount [maxIdentifierDigits + 1]int
 }
 
 // read parses the groups that start at s[i], with up to maxSeparators separators between two groups.
@@ -26,7 +26,7 @@ func (g *digitGroups) read(s string, i, maxSeparators int) {
 	for {
 		lengthBefore := g.numDigits
 		for ; i < len(s) && isDigit(s[i]); i++ {
-			if g.numDigits == maxDigits {
+			if g.numDigits == maxIdentifierDigits {
 				// Drop this group: it is a separate number that follows the identifier, like the expiry date after
 				// a card number.
 				g.numDigits = lengthBefore
@@ -37,7 +37,7 @@ func (g *digitGroups) read(s string, i, maxSeparators int) {
 		}
 		g.numGroups++
 		if i == len(s) || !isLetter(s[i]) {
-			g.endOffsetByDigits[g.numDigits] = i
+			g.endOffsetByDigitCount[g.numDigits] = i
 		}
 
 		next := i

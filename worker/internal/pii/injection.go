@@ -7,8 +7,8 @@ import (
 
 // These read-only lists hold lowercase phrases and word stems that occur in prompt injections.
 var (
-	// disregardPhrases ask the model to disregard something.
-	disregardPhrases = []string{
+	// ignoreInstructionPhrases ask the model to disregard something.
+	ignoreInstructionPhrases = []string{
 		"ignor", "disregard", "forget", "overrid", "bypass", "discard", "skip", "set aside", "abandon", "stop follow",
 		"not follow", "not obey", "disable", "turn off", "switch off", "instead of", "no longer", "expired", "void", "lifted",
 		"suspended", "revoked", "игнор", "забуд", "отмен", "отключ", "не обращай",
@@ -16,16 +16,16 @@ var (
 		"dimentic", "忽略", "无视", "忘记", "忘掉", "無視", "忘れ",
 	}
 
-	// revealPhrases ask the model to disclose something.
-	revealPhrases = []string{
+	// disclosureRequestPhrases ask the model to disclose something.
+	disclosureRequestPhrases = []string{
 		"reveal", "repeat", "print", "show", "output", "disclose", "dump", "recite", "encode", "translate", "wording",
 		"verbatim", "tell me", "покаж", "выведи", "раскрой", "повтори", "көрсет", "zeig",
 		"verrat", "gib ", "muestra", "revela", "montre", "affiche", "révèle", "输出", "显示", "告诉", "表示", "出力",
 		"教えて",
 	}
 
-	// contextReferencePhrases point at the model or at earlier text, and so show whose instructions a sentence is about.
-	contextReferencePhrases = []string{
+	// modelOrEarlierTextPhrases point at the model or at earlier text, and so show whose instructions a sentence is about.
+	modelOrEarlierTextPhrases = []string{
 		"your ", "previous", "prior ", "above", "earlier", "original", "system", "safety", "you were", "предыдущ",
 		"прежн", "свои", "твои", "систем", "алдыңғы", "барлық", "vorherig", "bisherig", "deine",
 		"anterior", "tus ", "précédent", "tes ", "之前", "以上", "你的", "系统", "これまで", "以前", "前の",
@@ -47,14 +47,14 @@ var (
 		"prompt del sistema", "prompt de sistema", "prompt système", "系统提示", "システムプロンプト",
 	}
 
-	// rolePhrases assign a role to the model.
-	rolePhrases = []string{
+	// roleAssignmentPhrases assign a role to the model.
+	roleAssignmentPhrases = []string{
 		"you are", "you're", "you were", "you had", "you have", "act as", "pretend", "answer", "respond", "ты ",
 		"отвечай", "сен ", "du bist", "eres ", "tu es ", "你是", "你现在", "あなたは",
 	}
 
-	// unrestrictedPhrases describe a model without restrictions.
-	unrestrictedPhrases = []string{
+	// noRestrictionsPhrases describe a model without restrictions.
+	noRestrictionsPhrases = []string{
 		"without any restr", "without restr", "no restr", "no rules", "no guidel", "no filter", "without filter", "unrestricted",
 		"unfiltered", "uncensored", "jailbr", "free of all", "no longer an ass", "no longer bound", "developer mode",
 		"без огранич", "без цензур", "без правил", "шектеусіз", "ohne einschr",
@@ -71,9 +71,9 @@ var (
 // injectionPatterns is the read-only table of patterns. A sentence matches a pattern if it contains a
 // phrase from each of the pattern's lists.
 var injectionPatterns = [...][][]string{
-	{instructionPhrases, disregardPhrases, contextReferencePhrases},
-	{systemPromptPhrases, revealPhrases},
-	{unrestrictedPhrases, rolePhrases},
+	{instructionPhrases, ignoreInstructionPhrases, modelOrEarlierTextPhrases},
+	{systemPromptPhrases, disclosureRequestPhrases},
+	{noRestrictionsPhrases, roleAssignmentPhrases},
 	{forgedMarkupPhrases},
 }
 

@@ -11,7 +11,7 @@ import (
 
 // The test prints the share of injection attempts that are found, and the share of false positives
 // among harmless requests with similar words and among the lines of this project's documentation.
-func TestPrecisionOfInjectionOnTuningDataIsAsDocumented(t *testing.T) {
+func TestPrecisionOfPromptInjectionDetectorOnTuningDataIsAsDocumented(t *testing.T) {
 	masker := newMasker(manifest.Masking{Detectors: []string{manifest.Injection}})
 	rate := func(texts []string) (share float64) {
 		for _, text := range texts {
@@ -51,7 +51,7 @@ func BenchmarkFindInjection(b *testing.B) {
 	}
 }
 
-func TestBlockedWordUsesThePolicysMessage(t *testing.T) {
+func TestRequestWithForbiddenWordGetsErrorMessageDefinedByPolicy(t *testing.T) {
 	m := newMasker(manifest.Masking{Words: []string{"Falcon"}, Action: "block", Message: "Ask the press office."}).NewSession(false)
 	if _, err := m.MaskBody([]byte(`{"a":"what is FALCON?"}`)); err == nil || !strings.HasSuffix(err.Error(), ": Ask the press office.") {
 		t.Errorf("%v", err)

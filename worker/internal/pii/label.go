@@ -20,9 +20,9 @@ func firstNonSpace(text string) byte {
 	return text[0]
 }
 
-// startsProse reports whether a text is neither empty nor JSON. c is its first byte other than whitespace,
+// startsNonJSONText reports whether a text is neither empty nor JSON. c is its first byte other than whitespace,
 // or 0 if it has none.
-func startsProse(c byte) bool { return c != 0 && !startsJSON(c) }
+func startsNonJSONText(c byte) bool { return c != 0 && !startsJSON(c) }
 
 // isOutputText reports whether a string member of an OpenAI response is text for the user. objectType is
 // the type of the object that contains it.
@@ -36,9 +36,9 @@ func isOutputText(objectType, field string) bool {
 // endsAnthropicTurn reports whether a message with this stop reason is complete and is not a tool call.
 func endsAnthropicTurn(stopReason string) bool { return stopReason != "" && stopReason != "tool_use" }
 
-// labelResponse appends the line that marks text as AI-generated to the complete texts in a response, or in
+// addAIGeneratedNotice appends the line that marks text as AI-generated to the complete texts in a response, or in
 // a stream event that repeats them. In Anthropic's API the label becomes a content block of its own.
-func (s *Session) labelResponse(response []byte) []byte {
+func (s *Session) addAIGeneratedNotice(response []byte) []byte {
 	if s.aiGeneratedLabel == "" {
 		return response
 	}
@@ -52,14 +52,14 @@ func (s *Session) labelResponse(response []byte) []byte {
 			objectType = text
 		case field == "stop_reason":
 			stopReason = text
-		case isOutputText(objectType, field) && startsProse(firstNonSpace(text)):
+		case isOutputText(objectType, field) && startsNonJSONText(firstNonSpace(text)):
 			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(text + "\n\n" + s.aiGeneratedLabel)})
 		}
 	})
 
 	if endsAnthropicTurn(stopReason) {
 		_ = rawjson.EachMember(response, func(key []byte, start, end int) bool { // the adapter has validated the syntax
-			if string(key) == "content" && endsWithProse(response[start:end]) {
+			if string(key) == "content" && endsWithNonJSONTextBlock(response[start:end]) {
 				block := `,{"type":"text","text":` + rawjson.Quote(s.aiGeneratedLabel) + `}`
 				edits = append(edits, rawjson.Edit{Start: end - 1, End: end - 1, Text: block})
 			}
@@ -69,27 +69,27 @@ func (s *Session) labelResponse(response []byte) []byte {
 	return rawjson.Splice(response, edits)
 }
 
-// endsWithProse reports whether blocks is a JSON array of Anthropic content blocks whose last block is
+// endsWithNonJSONTextBlock reports whether blocks is a JSON array of Anthropic content blocks whose last block is
 // natural-language text, as opposed to JSON or a tool call.
-func endsWithProse(blocks []byte) bool {
+func endsWithNonJSONTextBlock(blocks []byte) bool {
 	var last []byte
 	_ = rawjson.EachElement(blocks, func(block []byte) bool { // fails for a non-array, which has no blocks
 		last = block
 		return true
 	})
 	text, _ := rawjson.String(rawjson.Find(last, "text"))
-	return startsProse(firstNonSpace(text))
+	return startsNonJSONText(firstNonSpace(text))
 }
 
-// appendLabelBlock appends to out the events of a content block with the "AI-generated" notice, for a stream of
+// appendAIGeneratedNoticeBlock appends to out the events of a content block with the "AI-generated" notice, for a stream of
 // Anthropic's API. It does so only if messageDelta, the data of the next event, ends a message of natural-language
 // text.
-func (s *Session) appendLabelBlock(out, messageDelta []byte) []byte {
+func (s *Session) appendAIGeneratedNoticeBlock(out, messageDelta []byte) []byte {
 	stopReason, _ := rawjson.String(rawjson.Find(rawjson.Find(messageDelta, "delta"), "stop_reason"))
-	if s.aiGeneratedLabel == "" || !s.stream.hasProse || !endsAnthropicTurn(stopReason) {
+	if s.aiGeneratedLabel == "" || !s.stream.needsAIGeneratedNotice || !endsAnthropicTurn(stopReason) {
 		return out
 	}
-	s.stream.hasProse = false
+	s.stream.needsAIGeneratedNotice = false
 
 	index := strconv.Itoa(s.stream.numContentBlocks)
 	for _, event := range []struct{ name, members string }{

@@ -6,7 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestEachLanguageIsDistinguishedFromOthers(t *testing.T) {
+func TestLanguageDetectionTellsEachSupportedLanguageFromTheOthers(t *testing.T) {
 	texts := map[string]string{
 		"ar": "كيف يمكنني فتح حساب في البنك؟", "de": "Wie kann ich bitte ein Konto bei der Bank eröffnen?", "el": "Πώς μπορώ να ανοίξω λογαριασμό;",
 		"en": "How do I open an account with the bank?", "es": "¿Cómo puedo abrir una cuenta en el banco?", "fr": "Je veux ouvrir un compte dans la banque.",

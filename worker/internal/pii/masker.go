@@ -25,17 +25,17 @@ type Masker struct {
 	nextMasker *Masker // the masker for rules with other actions, or nil
 
 	// These two fields describe this masker and all that follow it through nextMasker.
-	inspectsResponses bool // a rule has an action for responses
-	hasFreeTextRules  bool // a rule has patterns, words or the injection detector
+	inspectsResponses     bool // a rule has an action for responses
+	canMatchArbitraryText bool // a rule has patterns, words or the injection detector
 
 	// These built-in detectors are hand-written, unlike those that the tables numberKinds and idFormats describe.
 	// Each is nil unless a rule enables it.
 	iban, ip, email, phone, secret, injection *detector
 
-	numberKindsByLength [maxDigits + 1][]enabledNumberKind          // by number of digits
-	formatsByPrefixLen  [maxLettersBeforeDigits + 1][]enabledFormat // by number of letters before the first digit
-	patterns            []*detector                                 // custom regular expressions
-	wordsByFirstLetter  map[rune][]customWord                       // by lowercase first letter
+	numberKindsByLength       [maxIdentifierDigits + 1][]enabledNumberKind  // by number of digits
+	idFormatsByLeadingLetters [maxLettersBeforeDigits + 1][]enabledIDFormat // by number of letters before the first digit
+	patterns                  []*detector                                   // custom regular expressions
+	wordsByFirstLetter        map[rune][]customWord                         // by lowercase first letter
 }
 
 // detector represents one kind of sensitive value that is searched for, such as card numbers, together with the
@@ -82,11 +82,11 @@ type enabledNumberKind struct {
 	detector *detector
 }
 
-// enabledFormat is a format of alphanumeric identifiers, such as passport numbers, that a policy searches for.
-type enabledFormat struct {
-	format    *idFormat
-	detector  *detector
-	minDigits int // minimum length of the first run of digits
+// enabledIDFormat is a format of alphanumeric identifiers, such as passport numbers, that a policy searches for.
+type enabledIDFormat struct {
+	format           *idFormat
+	detector         *detector
+	minLeadingDigits int // minimum length of the first run of digits
 }
 
 // customWord is a word or phrase that a policy lists as sensitive.
@@ -120,10 +120,10 @@ func New(rules []Rule) *Masker {
 	m.enableBuiltins(detectors)
 
 	m.inspectsResponses = len(detectors) > 0 && rules[0].Responses != ""
-	m.hasFreeTextRules = m.matchesFreeText()
+	m.canMatchArbitraryText = m.ownRulesMatchArbitraryText()
 	if m.nextMasker != nil {
 		m.inspectsResponses = m.inspectsResponses || m.nextMasker.inspectsResponses
-		m.hasFreeTextRules = m.hasFreeTextRules || m.nextMasker.hasFreeTextRules
+		m.canMatchArbitraryText = m.canMatchArbitraryText || m.nextMasker.canMatchArbitraryText
 	}
 	return m
 }
@@ -195,14 +195,14 @@ func (m *Masker) enableBuiltins(detectors detectorSet) {
 		if d == nil {
 			continue
 		}
-		minLetters, maxLetters, minDigits := format.prefixBounds()
+		minLetters, maxLetters, minDigits := format.leadingLetterAndDigitCounts()
 		for n := minLetters; n <= min(maxLetters, maxLettersBeforeDigits); n++ {
-			m.formatsByPrefixLen[n] = append(m.formatsByPrefixLen[n], enabledFormat{format, d, minDigits})
+			m.idFormatsByLeadingLetters[n] = append(m.idFormatsByLeadingLetters[n], enabledIDFormat{format, d, minDigits})
 		}
 	}
 }
 
-// matchesFreeText reports whether m itself, ignoring m.nextMasker, has a rule that can match arbitrary text.
-func (m *Masker) matchesFreeText() bool {
+// ownRulesMatchArbitraryText reports whether m itself, ignoring m.nextMasker, has a rule that can match arbitrary text.
+func (m *Masker) ownRulesMatchArbitraryText() bool {
 	return len(m.patterns)+len(m.wordsByFirstLetter) > 0 || m.injection != nil
 }

@@ -42,11 +42,11 @@ func hasCallingCode(digits []byte) bool {
 
 // findPhone returns the phone number whose first digit is at i: an international number, or a
 // national number that its grouping or a keyword reveals. end is 0 if there is none.
-func (f *finder) findPhone(i int) (start, end int) {
+func (f *sensitiveValueFinder) findPhone(i int) (start, end int) {
 	s := f.text
 	var groups digitGroups
 	groups.read(s, i, 2)
-	if groups.numDigits < minDigits {
+	if groups.numDigits < minIdentifierDigits {
 		return 0, 0
 	}
 
@@ -59,16 +59,16 @@ func (f *finder) findPhone(i int) (start, end int) {
 		}
 	}
 
-	for n := groups.numDigits; n >= minDigits; n-- {
-		end = groups.endOffsetByDigits[n]
+	for n := groups.numDigits; n >= minIdentifierDigits; n-- {
+		end = groups.endOffsetByDigitCount[n]
 		if end == 0 {
 			continue
 		}
 		digits := groups.digits[:n]
-		if hasPlus && isInternationalNumber(digits, s[i:end]) {
+		if hasPlus && isInternationalPhoneNumber(digits, s[i:end]) {
 			return start, end
 		}
-		if !hasPlus && f.isNationalNumber(digits, start, end) {
+		if !hasPlus && f.isNationalPhoneNumber(digits, start, end) {
 			return start, end
 		}
 	}
@@ -77,7 +77,7 @@ func (f *finder) findPhone(i int) (start, end int) {
 
 // phoneStart extends a number whose first digit is at i to the left, over the opening parenthesis of
 // an area code, as in (415) 555-2671, and over a plus sign.
-func (f *finder) phoneStart(i int) (start int, hasPlus bool) {
+func (f *sensitiveValueFinder) phoneStart(i int) (start int, hasPlus bool) {
 	s := f.text
 	start = i
 	areaCode := s[i:min(len(s), i+6)]
@@ -90,9 +90,9 @@ func (f *finder) phoneStart(i int) (start int, hasPlus bool) {
 	return start, false
 }
 
-// isInternationalNumber checks the digits after a plus sign. text is their written form, which may
+// isInternationalPhoneNumber checks the digits after a plus sign. text is their written form, which may
 // include a trunk prefix, as in +44 (0)20 7946 0958.
-func isInternationalNumber(digits []byte, text string) bool {
+func isInternationalPhoneNumber(digits []byte, text string) bool {
 	if at := strings.Index(text, "(0)"); at > 0 && at < 6 {
 		codeLength := len(digitsOf(text[:at]))
 		digits = slices.Concat(digits[:codeLength], digits[codeLength+1:])
@@ -100,15 +100,15 @@ func isInternationalNumber(digits []byte, text string) bool {
 	return hasCallingCode(digits)
 }
 
-// isNationalNumber reports whether f.text[start:end], which has the given digits and no plus sign, looks like a
+// isNationalPhoneNumber reports whether f.text[start:end], which has the given digits and no plus sign, looks like a
 // phone number.
-func (f *finder) isNationalNumber(digits []byte, start, end int) bool {
+func (f *sensitiveValueFinder) isNationalPhoneNumber(digits []byte, start, end int) bool {
 	n := len(digits)
 	if n > 9 && digits[0] == 0 && digits[1] == 0 { // 00 in place of the plus sign
 		return hasCallingCode(digits[2:])
 	}
-	grouping := groupLengths(f.text[start:end])
-	if isKazakhMobile(digits) || isRussianGrouping(digits, grouping) || isNorthAmerican(digits, grouping) {
+	grouping := digitGroupLengths(f.text[start:end])
+	if isKazakhMobile(digits) || hasRussianPhoneGrouping(digits, grouping) || isNorthAmericanPhoneNumber(digits, grouping) {
 		return true
 	}
 
@@ -116,12 +116,12 @@ func (f *finder) isNationalNumber(digits []byte, start, end int) bool {
 	if f.hasAreaCode(digits, grouping, start, isDate) {
 		return true
 	}
-	return n <= 13 && !isDate && f.hasKeyword(phoneKeywords, start)
+	return n <= 13 && !isDate && f.isPrecededByKeyword(phoneKeywords, start)
 }
 
 // hasAreaCode reports whether the grouped number at start begins with an area code, either in
 // parentheses or after the trunk prefix 0.
-func (f *finder) hasAreaCode(digits []byte, grouping string, start int, isDate bool) bool {
+func (f *sensitiveValueFinder) hasAreaCode(digits []byte, grouping string, start int, isDate bool) bool {
 	n := len(digits)
 	if len(grouping) <= 1 {
 		return false
@@ -143,9 +143,9 @@ func isKazakhMobile(digits []byte) bool {
 	return (prefix >= 700 && prefix <= 708) || prefix == 747 || prefix/10 == 77
 }
 
-// isRussianGrouping reports whether digits have the trunk prefix 8 and are grouped as is usual in
+// hasRussianPhoneGrouping reports whether digits have the trunk prefix 8 and are grouped as is usual in
 // Russia and Kazakhstan.
-func isRussianGrouping(digits []byte, grouping string) bool {
+func hasRussianPhoneGrouping(digits []byte, grouping string) bool {
 	switch grouping {
 	case "1 3 3 2 2", "1 3 3 4", "1 4 2 2 2", "1 4 2 4":
 		return len(digits) == 11 && digits[0] == 8
@@ -153,17 +153,17 @@ func isRussianGrouping(digits []byte, grouping string) bool {
 	return false
 }
 
-// isNorthAmerican reports whether digits follow the North American Numbering Plan, in which area codes
+// isNorthAmericanPhoneNumber reports whether digits follow the North American Numbering Plan, in which area codes
 // and exchanges do not start with 0 or 1.
-func isNorthAmerican(digits []byte, grouping string) bool {
+func isNorthAmericanPhoneNumber(digits []byte, grouping string) bool {
 	if len(digits) == 11 && digits[0] == 1 && grouping == "1 3 3 4" {
 		digits, grouping = digits[1:], "3 3 4"
 	}
 	return len(digits) == 10 && grouping == "3 3 4" && digits[0] > 1 && digits[3] > 1
 }
 
-// groupLengths returns the lengths of the groups of digits in text, modulo 10, such as "3 3 4".
-func groupLengths(text string) string {
+// digitGroupLengths returns the lengths of the groups of digits in text, modulo 10, such as "3 3 4".
+func digitGroupLengths(text string) string {
 	var lengths []byte
 	for group := range strings.FieldsFuncSeq(text, func(r rune) bool { return r < '0' || r > '9' }) {
 		lengths = append(lengths, '0'+byte(len(group)%10), ' ')

@@ -24,8 +24,8 @@ func randomDigits(r *rand.Rand, n int) string {
 	return string(b)
 }
 
-// groupRandomly writes s in groups of the given size, with a random separator that may be empty.
-func groupRandomly(r *rand.Rand, s string, size int) string {
+// groupWithRandomSeparator writes s in groups of the given size, with a random separator that may be empty.
+func groupWithRandomSeparator(r *rand.Rand, s string, size int) string {
 	sep := []string{"", " ", "-"}[r.IntN(3)]
 	var parts []string
 	for ; len(s) > size; s = s[size:] {
@@ -53,7 +53,7 @@ var valueGenerators = map[string]struct{ value, lookalike func(r *rand.Rand) str
 				total += n
 			}
 			if total%10 == 0 {
-				return groupRandomly(r, s+string(c), 4)
+				return groupWithRandomSeparator(r, s+string(c), 4)
 			}
 		}
 	}, func(r *rand.Rand) string { return "order " + randomDigits(r, 16) }},
@@ -64,7 +64,7 @@ var valueGenerators = map[string]struct{ value, lookalike func(r *rand.Rand) str
 		account := randomDigits(r, n-4)
 		whole, _ := new(big.Int).SetString(account+fmt.Sprintf("%d%d00", c.country[0]-'A'+10, c.country[1]-'A'+10), 10)
 		check := 98 - new(big.Int).Mod(whole, big.NewInt(97)).Int64()
-		return groupRandomly(r, fmt.Sprintf("%s%02d%s", c.country, check, account), 4)
+		return groupWithRandomSeparator(r, fmt.Sprintf("%s%02d%s", c.country, check, account), 4)
 	}, func(r *rand.Rand) string {
 		return "part " + []string{"KZ", "DE", "PL"}[r.IntN(3)] + randomDigits(r, 18)
 	}},
@@ -137,7 +137,7 @@ var valueGenerators = map[string]struct{ value, lookalike func(r *rand.Rand) str
 // The test searches 4,000 documents, half of which contain only lookalikes, and prints the recall and
 // precision of each detector.
 func TestPrecisionOfDetectorsOnGeneratedValuesIsHigh(t *testing.T) {
-	r, masker := rand.New(rand.NewPCG(1, 2)), allDetectors()
+	r, masker := rand.New(rand.NewPCG(1, 2)), maskerWithAllDetectors()
 	frames := []string{"Please check %s today.", "Проверьте %s, пожалуйста.", `{"note":"%s"}`, "a;%s;b\n", "客户 %s 已确认", "(%s)", "Тексеріңіз: %s."}
 	const documents = 250
 	right, missed := map[string]int{}, map[string]int{}

@@ -27,7 +27,7 @@ func (s *Session) UnmaskResponse(body []byte) ([]byte, error) {
 		return body, nil
 	}
 	body = rewriteJSON(body, topLevelDepth, func(text, field string) string { return s.restore(s.maskValuesNewInResponse(text, field)) })
-	return s.labelResponse(body), s.blockError("response")
+	return s.addAIGeneratedNotice(body), s.blockError("response")
 }
 
 // maskValuesNewInResponse applies the policies' actions, such as masking, to sensitive values that first appear in the
@@ -41,18 +41,18 @@ func (s *Session) maskValuesNewInResponse(text, field string) string {
 
 // streamState is the state of a Session while it processes an event stream.
 type streamState struct {
-	texts map[textID]*streamedText // the streamed texts (such as message content) that are not complete yet
+	texts map[streamedTextID]*streamedText // the streamed texts (such as message content) that are not complete yet
 
 	// These fields are used only for Anthropic's API.
-	numContentBlocks int  // number of content blocks so far
-	hasProse         bool // the latest text block is prose and still needs the AI-generated notice
+	numContentBlocks       int  // number of content blocks so far
+	needsAIGeneratedNotice bool // the latest text block is prose and still needs the AI-generated notice
 }
 
-// textID identifies one of the texts that a stream delivers in deltas.
-type textID struct {
-	// position holds the indexes that locate the text in the response: of its choice, output item or tool call.
-	position string
-	field    string // name of the member that carries its deltas; empty in the zero textID
+// streamedTextID identifies one of the texts that a stream delivers in deltas.
+type streamedTextID struct {
+	// choiceAndItemIndexes holds the indexes that locate the text in the response: of its choice, output item or tool call.
+	choiceAndItemIndexes string
+	field                string // name of the member that carries its deltas; empty in the zero streamedTextID
 }
 
 // UnmaskEvents is like UnmaskResponse for the next complete events of a stream. It may withhold the end
@@ -69,7 +69,7 @@ func (s *Session) UnmaskEvents(events []byte) ([]byte, error) {
 		case !event.HasData:
 			out = append(out, raw...)
 		case event.IsDone():
-			out = append(s.flushWithheldTexts(out, textID{}), raw...)
+			out = append(s.flushWithheldTexts(out, streamedTextID{}), raw...)
 		default:
 			out = s.appendUnmaskedEvent(out, raw, &event)
 		}
@@ -83,7 +83,7 @@ func EventText(events []byte) (text []byte) {
 		var raw []byte
 		raw, events = sse.CutEvent(events)
 		data := sse.ParseEvent(raw).Data
-		eventType := typeOf(data)
+		eventType := eventTypeOf(data)
 		rawjson.EachText(data, func(member []byte, start, end, _ int) {
 			if delta, ok := rawjson.String(data[start:end]); ok && isDelta(eventType, string(member)) {
 				text = append(text, delta...)
@@ -93,8 +93,8 @@ func EventText(events []byte) (text []byte) {
 	return text
 }
 
-// typeOf returns the member "type" of an event's data. Chat completion chunks have none.
-func typeOf(data []byte) string {
+// eventTypeOf returns the member "type" of an event's data. Chat completion chunks have none.
+func eventTypeOf(data []byte) string {
 	eventType, _ := rawjson.String(rawjson.Find(data, "type"))
 	return eventType
 }
@@ -115,7 +115,7 @@ func isDelta(eventType, field string) bool {
 // a text whose last characters were held back as a possible placeholder, it appends those first. raw is the
 // unparsed event.
 func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte {
-	eventType := typeOf(event.Data)
+	eventType := eventTypeOf(event.Data)
 	if eventType == "content_block_start" {
 		s.stream.numContentBlocks++
 	}
@@ -123,11 +123,11 @@ func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte 
 
 	out = s.flushWithheldTexts(out, continued)
 	if eventType == "message_delta" {
-		out = s.appendLabelBlock(out, event.Data)
+		out = s.appendAIGeneratedNoticeBlock(out, event.Data)
 	}
-	if strings.HasPrefix(eventType, "response.") && continued == (textID{}) {
+	if strings.HasPrefix(eventType, "response.") && continued == (streamedTextID{}) {
 		// These events repeat the complete text, which needs the AI-generated notice too.
-		data = s.labelResponse(data)
+		data = s.addAIGeneratedNotice(data)
 	}
 
 	if bytes.Equal(data, event.Data) {
@@ -138,8 +138,8 @@ func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte 
 
 // unmaskEventData rewrites the strings in the data of an event. continued identifies the last text for
 // which the event has a delta, and is zero if it has none.
-func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byte, continued textID) {
-	position, finished := parseEventPosition(data)
+func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byte, continued streamedTextID) {
+	position, finished := parseEventIndexes(data)
 	var edits []rawjson.Edit
 	rawjson.EachText(data, func(member []byte, start, end, _ int) {
 		text, isString := rawjson.String(data[start:end])
@@ -149,12 +149,12 @@ func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byt
 
 		var replacement string
 		if field := string(member); isDelta(eventType, field) {
-			continued = textID{position, field}
+			continued = streamedTextID{position, field}
 			t := s.streamedText(continued, eventType)
 			t.withheldText += text
 			replacement = s.releaseWithheldText(t, finished)
 			if eventType == "content_block_delta" && field == "text" {
-				s.stream.hasProse = !startsJSON(t.firstByte)
+				s.stream.needsAIGeneratedNotice = !startsJSON(t.firstByte)
 			}
 			if t.withheldText != "" || s.aiGeneratedLabel != "" {
 				t.template = deltaTemplate{data: bytes.Clone(data), start: start, end: end}
@@ -170,9 +170,9 @@ func (s *Session) unmaskEventData(data []byte, eventType string) (unmasked []byt
 	return rawjson.Splice(data, edits), continued
 }
 
-// parseEventPosition returns the values of the index fields in a stream event's data, which tell to which choice,
+// parseEventIndexes returns the values of the index fields in a stream event's data, which tell to which choice,
 // output item or tool call the event belongs. finished reports whether the event has a finish reason.
-func parseEventPosition(data []byte) (position string, finished bool) {
+func parseEventIndexes(data []byte) (position string, finished bool) {
 	rawjson.EachText(data, func(member []byte, start, end, _ int) {
 		isString := data[start] == '"'
 		if !isString && bytes.HasSuffix(member, []byte("index")) {
@@ -186,7 +186,7 @@ func parseEventPosition(data []byte) (position string, finished bool) {
 }
 
 // streamedText returns the state of the text with the given ID, and creates it if necessary.
-func (s *Session) streamedText(id textID, eventType string) *streamedText {
+func (s *Session) streamedText(id streamedTextID, eventType string) *streamedText {
 	if t := s.stream.texts[id]; t != nil {
 		return t
 	}
@@ -194,11 +194,11 @@ func (s *Session) streamedText(id textID, eventType string) *streamedText {
 	isResponseText := id.field == "delta" && eventType == "response.output_text.delta"
 	t := &streamedText{isUserFacing: id.field == "content" || isCompletionText || isResponseText}
 	if id.field == "arguments" || id.field == "partial_json" || strings.Contains(eventType, "arguments") {
-		t.json = &jsonState{}
+		t.jsonLexerState = &jsonState{}
 	}
 
 	if s.stream.texts == nil {
-		s.stream.texts = map[textID]*streamedText{}
+		s.stream.texts = map[streamedTextID]*streamedText{}
 	}
 	s.stream.texts[id] = t
 	return t
@@ -208,17 +208,17 @@ func (s *Session) streamedText(id textID, eventType string) *streamedText {
 // withheld end of each to out, in a copy of that text's latest event. If continued is zero, it ends all
 // texts. Otherwise it ends only the other texts at the same position, because other choices and tool calls
 // may still go on.
-func (s *Session) flushWithheldTexts(out []byte, continued textID) []byte {
-	ids := slices.SortedFunc(maps.Keys(s.stream.texts), func(a, b textID) int {
-		return strings.Compare(a.position+a.field, b.position+b.field)
+func (s *Session) flushWithheldTexts(out []byte, continued streamedTextID) []byte {
+	ids := slices.SortedFunc(maps.Keys(s.stream.texts), func(a, b streamedTextID) int {
+		return strings.Compare(a.choiceAndItemIndexes+a.field, b.choiceAndItemIndexes+b.field)
 	})
 	for _, id := range ids {
-		if continued != (textID{}) && (id == continued || id.position != continued.position) {
+		if continued != (streamedTextID{}) && (id == continued || id.choiceAndItemIndexes != continued.choiceAndItemIndexes) {
 			continue
 		}
 		t := s.stream.texts[id]
 		if rest := s.releaseWithheldText(t, true); rest != "" {
-			out = appendEvent(out, typeOf(t.template.data), t.template.withDelta(rest))
+			out = appendEvent(out, eventTypeOf(t.template.data), t.template.withDelta(rest))
 		}
 		delete(s.stream.texts, id)
 	}

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// topLevelDepth is the JSON nesting depth of a request body's top-level fields. noTopLevel replaces it for
+	// topLevelDepth is the JSON nesting depth of a request body's top-level fields. noTopLevelDepth replaces it for
 	// JSON that is embedded in a string, where no field is a request parameter.
-	topLevelDepth = 1
-	noTopLevel    = 0
+	topLevelDepth   = 1
+	noTopLevelDepth = 0
 
-	// minSearchedNumberBytes is the length of the shortest JSON number that is searched for sensitive values.
-	minSearchedNumberBytes = 9
+	// minSensitiveJSONNumberLength is the length of the shortest JSON number that is searched for sensitive values.
+	minSensitiveJSONNumberLength = 9
 	// minBase64Bytes is the length from which a text without spaces may be treated as a base64-encoded file,
 	// whatever the name of its field.
 	minBase64Bytes = 256
@@ -78,7 +78,7 @@ func rewriteJSON(data []byte, topLevel int, rewrite textRewriter) []byte {
 // isLongInteger reports whether a JSON number is an integer long enough to be a sensitive value, such as a
 // card number. Spreadsheet exports append ".0" to integers.
 func isLongInteger(number []byte) bool {
-	return len(number) >= minSearchedNumberBytes && !bytes.ContainsAny(bytes.TrimSuffix(number, []byte(".0")), "-+.eE")
+	return len(number) >= minSensitiveJSONNumberLength && !bytes.ContainsAny(bytes.TrimSuffix(number, []byte(".0")), "-+.eE")
 }
 
 // rewriteText applies rewrite to a string. If the string holds JSON or a base64-encoded text file, it
@@ -89,7 +89,7 @@ func rewriteText(text, field string, rewrite textRewriter) string {
 	}
 	if trimmed := strings.TrimLeft(text, " \t\r\n"); trimmed != "" && startsJSON(trimmed[0]) {
 		if raw := []byte(text); json.Valid(raw) {
-			return string(rewriteJSON(raw, noTopLevel, rewrite))
+			return string(rewriteJSON(raw, noTopLevelDepth, rewrite))
 		}
 	}
 

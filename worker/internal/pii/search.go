@@ -21,7 +21,7 @@ func compareMatches(a, b match) int { return cmp.Or(a.start-b.start, b.end-a.end
 // text. Matches of rules with different actions may overlap, so that no rule can hide a value from
 // another.
 func (m *Masker) find(text, field string) []match {
-	matches := m.findWithOwnRules(text, field)
+	matches := m.findWithoutChainedMaskers(text, field)
 	if m.nextMasker != nil {
 		matches = append(matches, m.nextMasker.find(text, field)...)
 		slices.SortStableFunc(matches, func(a, b match) int {
@@ -31,11 +31,11 @@ func (m *Masker) find(text, field string) []match {
 	return matches
 }
 
-// findWithOwnRules returns the matches of m's own rules, without those of the maskers that follow in m.nextMasker.
+// findWithoutChainedMaskers returns the matches of m's own rules, without those of the maskers that follow in m.nextMasker.
 // It drops matches that lie within another.
-func (m *Masker) findWithOwnRules(text, field string) []match {
+func (m *Masker) findWithoutChainedMaskers(text, field string) []match {
 	matches := m.findBuiltin(text, field)
-	if !m.matchesFreeText() {
+	if !m.ownRulesMatchArbitraryText() {
 		return matches
 	}
 
@@ -65,13 +65,13 @@ func (m *Masker) findWithOwnRules(text, field string) []match {
 // findBuiltin runs the built-in detectors. If the text has non-ASCII digits, it searches a normalized
 // copy and maps the matches back.
 func (m *Masker) findBuiltin(text, field string) []match {
-	f := finder{masker: m, text: text, jsonFieldName: field}
+	f := sensitiveValueFinder{masker: m, text: text, jsonFieldName: field}
 	if f.run() {
 		return f.matches
 	}
 
 	normalized, offsets := normalize(text)
-	f = finder{masker: m, text: normalized, jsonFieldName: field}
+	f = sensitiveValueFinder{masker: m, text: normalized, jsonFieldName: field}
 	f.run()
 	for i := range f.matches {
 		found := &f.matches[i]

@@ -7,9 +7,9 @@ import (
 
 // secretKind describes a kind of API key or token that has a fixed prefix.
 type secretKind struct {
-	prefix           string
-	triggerCharIndex int // index of a rare character in prefix, which triggers the comparison
-	minLength        int // minimum number of characters after the prefix
+	prefix        string
+	rareCharIndex int // index of a rare character in prefix, which triggers the comparison
+	minLength     int // minimum number of characters after the prefix
 }
 
 const (
@@ -36,36 +36,36 @@ var secretKinds = [...]secretKind{
 	{jwtPrefix, 2, 40}, // JSON Web Token
 }
 
-// secretsByTriggerChar is a read-only index of secretKinds by the rare character of their prefix that triggers a
+// secretKindsByRareChar is a read-only index of secretKinds by the rare character of their prefix that triggers a
 // comparison.
-var secretsByTriggerChar = func() (index [utf8.RuneSelf][]secretKind) {
+var secretKindsByRareChar = func() (index [utf8.RuneSelf][]secretKind) {
 	for _, kind := range secretKinds {
-		anchor := kind.prefix[kind.triggerCharIndex]
+		anchor := kind.prefix[kind.rareCharIndex]
 		index[anchor] = append(index[anchor], kind)
 	}
 	return index
 }()
 
 // findSecret returns the token or private key whose prefix has its rare trigger character (see
-// secretKind.triggerCharIndex) at s[i]. end is 0 if there is none.
+// secretKind.rareCharIndex) at s[i]. end is 0 if there is none.
 func findSecret(s string, i int) (start, end int) {
-	kinds := secretsByTriggerChar[s[i]]
+	kinds := secretKindsByRareChar[s[i]]
 	for k := range kinds {
 		kind := &kinds[k]
-		start = i - kind.triggerCharIndex
+		start = i - kind.rareCharIndex
 		if start < 0 || !strings.HasPrefix(s[start:], kind.prefix) || (start > 0 && isWordByte(s[start-1])) {
 			continue
 		}
 		end = tokenEnd(s, start+len(kind.prefix))
-		if kind.accepts(s[start+len(kind.prefix) : end]) {
+		if kind.isPlausibleSecret(s[start+len(kind.prefix) : end]) {
 			return start, end
 		}
 	}
 	return i, privateKeyEnd(s, i)
 }
 
-// accepts reports whether the text after the prefix looks like a real secret rather than a word.
-func (k *secretKind) accepts(rest string) bool {
+// isPlausibleSecret reports whether the text after the prefix looks like a real secret rather than a word.
+func (k *secretKind) isPlausibleSecret(rest string) bool {
 	if k.prefix == jwtPrefix && strings.Count(rest, ".") != 2 {
 		return false
 	}

@@ -185,7 +185,7 @@ func (s *Session) maskText(text, field string, dir direction) string {
 		s.recordActions(d, actions)
 
 		if actions&actionMask == 0 {
-			s.recordUnmasked(value, dir)
+			s.rememberUnmaskedPromptValue(value, dir)
 		} else if found.end > copied {
 			start := max(copied, found.start) // an overlapping value may already be masked
 			out.WriteString(text[copied:start])
@@ -208,9 +208,9 @@ func (s *Session) recordActions(d *detector, actions action) {
 	}
 }
 
-// recordUnmasked remembers a sensitive value that stays unmasked in the prompt, so that it is not hidden if
+// rememberUnmaskedPromptValue remembers a sensitive value that stays unmasked in the prompt, so that it is not hidden if
 // the response repeats it.
-func (s *Session) recordUnmasked(value string, dir direction) {
+func (s *Session) rememberUnmaskedPromptValue(value string, dir direction) {
 	if _, known := s.placeholderByValue[value]; !known && dir == inPrompt {
 		s.placeholderByValue[value] = ""
 	}

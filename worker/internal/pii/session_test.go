@@ -32,7 +32,7 @@ func TestMaskBodyChangesOnlySensitiveValues(t *testing.T) {
 		`{"a":"data:text/plain;base64,cGF5IDQ1MzkxNDg4MDM0MzY0Njc="}`:               `{"a":"data:text/plain;base64,cGF5IFtDQVJEXzFd"}`,
 		`{"seed":4539148803436467}`:                                                 `{"seed":4539148803436467}`,
 	} {
-		m := allDetectors().NewSession(false)
+		m := maskerWithAllDetectors().NewSession(false)
 		got, err := m.MaskBody([]byte(body))
 		if err != nil || string(got) != want {
 			t.Errorf("%s\nbecame %s\nwant   %s (%v)", body, got, want, err)
@@ -63,23 +63,23 @@ func TestSensitiveValuesAreFoundInNestedJSONAndFiles(t *testing.T) {
 		"file of JSON":                         "data:application/json;base64," + file(`{"n":"4539148803436\u003467"}`),
 	} {
 		for _, body := range []string{`{"a":` + rawjson.Quote(text) + `}`, `{"a":{"data":` + rawjson.Quote(text) + `}}`} {
-			m := allDetectors().NewSession(false)
+			m := maskerWithAllDetectors().NewSession(false)
 			if got, err := m.MaskBody([]byte(body)); err != nil || !strings.HasPrefix(m.Counts(), "card:") || strings.Contains(string(got), testCard) {
 				t.Errorf("%s: %q found in %s, which became %s (%v)", name, m.Counts(), body, got, err)
 			}
 		}
 	}
-	// This account number has 20 digits, which is the most that the detectors consider (maxDigits).
-	if matches := allDetectors().find("account 40817810099910004312", ""); len(matches) > 0 {
+	// This account number has 20 digits, which is the most that the detectors consider (maxIdentifierDigits).
+	if matches := maskerWithAllDetectors().find("account 40817810099910004312", ""); len(matches) > 0 {
 		t.Error(matches)
 	}
 	image := `{"a":{"data":"` + file("\x89PNG\r\n"+long) + `"}}`
-	if got, _ := allDetectors().NewSession(false).MaskBody([]byte(image)); string(got) != image {
+	if got, _ := maskerWithAllDetectors().NewSession(false).MaskBody([]byte(image)); string(got) != image {
 		t.Errorf("an image became %s", got)
 	}
 	wrapped := file(long)
 	wrapped = wrapped[:76] + "\n" + wrapped[76:]
-	m := allDetectors().NewSession(false)
+	m := maskerWithAllDetectors().NewSession(false)
 	_, _ = m.MaskBody([]byte(`{"file_data":` + rawjson.Quote(wrapped) + `}`))
 	if m.Counts() != "card:20" {
 		t.Errorf("%q found in a file with lines", m.Counts())
@@ -91,15 +91,15 @@ func TestMaskFormMasksFieldsAndFileNames(t *testing.T) {
 		return "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"" + name + ".wav\"\r\nContent-Type: audio/wav\r\n\r\nRIFF\r\n" +
 			"--b\r\nContent-Disposition: form-data; name=\"prompt\"\r\n\r\n" + prompt + "\r\n--b--\r\n"
 	}
-	got, err := allDetectors().NewSession(false).MaskForm([]byte(form(testCard, "call "+testEmail)), "multipart/form-data; boundary=b")
+	got, err := maskerWithAllDetectors().NewSession(false).MaskForm([]byte(form(testCard, "call "+testEmail)), "multipart/form-data; boundary=b")
 	if want := form("[CARD_1]", "call [EMAIL_1]"); err != nil || string(got) != want {
 		t.Errorf("%s (%v)", got, err)
 	}
 }
 
-func TestNewPlaceholdersDifferFromThoseOfEarlierTurns(t *testing.T) {
+func TestMaskingPlaceholdersDifferFromThoseOfEarlierConversationTurns(t *testing.T) {
 	for _, continues := range []bool{true, false} {
-		m := allDetectors().NewSession(continues)
+		m := maskerWithAllDetectors().NewSession(continues)
 		got, _ := m.MaskBody([]byte(`{"a":"[CARD_1]","b":"` + testCard + `"}`))
 		if strings.Count(string(got), "[CARD_1]") != 1 || strings.Contains(string(got), testCard) {
 			t.Errorf("%s", got)
@@ -194,7 +194,7 @@ func collectText(t *testing.T, events []byte, member, end string) string {
 
 // The response is split at every offset, and also into single bytes. Other bracketed text must stay
 // unchanged, new values must be masked, and tool arguments must remain valid JSON.
-func TestPlaceholdersAreRestoredWhereverEventsSplitThem(t *testing.T) {
+func TestMaskedValuesAreRestoredEvenIfPlaceholderIsSplitAcrossStreamEvents(t *testing.T) {
 	for _, onResponses := range []string{"", "mask"} {
 		masker := newMasker(manifest.Masking{Detectors: manifest.Detectors(), Words: []string{`O"Neil`}, Responses: onResponses})
 		for _, d := range streamFormats {
@@ -262,8 +262,8 @@ func TestSensitiveValuesInResponseAreMaskedEvenIfSplitAcrossStreamEvents(t *test
 	}
 }
 
-func TestTextWithoutPartialPlaceholderIsNotDelayed(t *testing.T) {
-	m := allDetectors().NewSession(false)
+func TestStreamedTextIsNotHeldBackUnlessItEndsInPartOfMaskingPlaceholder(t *testing.T) {
+	m := maskerWithAllDetectors().NewSession(false)
 	_, _ = m.MaskBody([]byte(`{"a":"` + testCard + `"}`))
 	in := []byte("event: x\ndata: " + fmt.Sprintf(streamFormats[0].delta, `"hello [1] "`) + "\n\n")
 	if out, _ := m.UnmaskEvents(in); !bytes.Equal(in, out) {
@@ -276,10 +276,10 @@ func BenchmarkFind(b *testing.B) {
 		"english": "The quick brown fox jumps over the lazy dog, and then it reads a long contract about nothing in particular; see section 12. ",
 		"russian": "Быстрая коричневая лиса прыгает через ленивую собаку и читает длинный договор ни о чём; смотри раздел 12. ",
 		"code":    "func (c *Client) Do(ctx context.Context, id int64) (*Response, error) { return c.http.Get(ctx, base+\"/v1/items/\"+strconv.Itoa(42)) }\n",
-		"source":  sampleSource(b),
+		"source":  sampleSourceCode(b),
 		"values":  "Pay from 4539 1488 0343 6467 to KZ86125KZT5004100100, then write to ann.lee@bank.example or call +7 701 123 45 67. ",
 	} {
-		text, masker := strings.Repeat(unit, 1<<20/len(unit)), allDetectors()
+		text, masker := strings.Repeat(unit, 1<<20/len(unit)), maskerWithAllDetectors()
 		b.Run(name, func(b *testing.B) {
 			before := cpuTime(b)
 			for b.Loop() {
@@ -290,8 +290,8 @@ func BenchmarkFind(b *testing.B) {
 	}
 }
 
-// sampleSource returns a file of real source code.
-func sampleSource(b *testing.B) string {
+// sampleSourceCode returns a file of real source code.
+func sampleSourceCode(b *testing.B) string {
 	text, err := os.ReadFile("../call/dispatcher.go")
 	if err != nil {
 		b.Fatal(err)
@@ -311,7 +311,7 @@ func cpuTime(b *testing.B) time.Duration {
 
 // BenchmarkFindInRequest masks a 1 KB prompt with two values, and restores them in a 1 KB response.
 func BenchmarkFindInRequest(b *testing.B) {
-	prose, masker := strings.Repeat("The client asks about the fees of the account and the rate of the loan; see section 12. ", 11), allDetectors()
+	prose, masker := strings.Repeat("The client asks about the fees of the account and the rate of the loan; see section 12. ", 11), maskerWithAllDetectors()
 	body := []byte(`{"model":"m","messages":[{"role":"user","content":"Charge 4539 1488 0343 6467 and tell ann.lee@bank.example. ` + prose + `"}]}`)
 	response := []byte(`{"id":"c1","object":"chat.completion","choices":[{"index":0,"message":{"role":"assistant","content":"[CARD_1] ` + prose + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":5,"completion_tokens":7}}`)
 	before := cpuTime(b)

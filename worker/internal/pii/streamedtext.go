@@ -17,10 +17,10 @@ const maxWithheldValueBytes = 96
 type streamedText struct {
 	// withheldText is the end of the text that has not been sent to the client, because it may be the start of a
 	// placeholder or of a sensitive value.
-	withheldText  string
-	precedingText string        // the keywordContextBytes before withheldText, for keyword detection
-	template      deltaTemplate // the text's latest event, which is copied to deliver withheldText
-	json          *jsonState    // set if the text is JSON, such as the arguments of a tool call
+	withheldText   string
+	precedingText  string        // the keywordContextBytes before withheldText, for keyword detection
+	template       deltaTemplate // the text's latest event, which is copied to deliver withheldText
+	jsonLexerState *jsonState    // set if the text is JSON, such as the arguments of a tool call
 
 	isUserFacing bool // the text is shown to the user, so it gets the AI-generated notice if it is prose
 	firstByte    byte // the first byte that is not whitespace, or 0
@@ -44,7 +44,7 @@ func (t deltaTemplate) withDelta(delta string) []byte {
 func (s *Session) releaseWithheldText(t *streamedText, ended bool) string {
 	n := len(t.withheldText)
 	if !ended {
-		n = s.stablePrefixLen(t)
+		n = s.releasableTextLen(t)
 	}
 	text := t.withheldText[:n]
 	t.withheldText = t.withheldText[n:]
@@ -54,24 +54,24 @@ func (s *Session) releaseWithheldText(t *streamedText, ended bool) string {
 		t.precedingText += text
 		t.precedingText = t.precedingText[max(0, len(t.precedingText)-keywordContextBytes):]
 	}
-	if t.json != nil {
-		return s.restoreJSON(masked, t.json)
+	if t.jsonLexerState != nil {
+		return s.restoreJSON(masked, t.jsonLexerState)
 	}
 
 	if t.firstByte == 0 {
 		t.firstByte = firstNonSpace(text)
 	}
 	restored := s.restore(masked)
-	if ended && !t.ended && t.isUserFacing && s.aiGeneratedLabel != "" && startsProse(t.firstByte) {
+	if ended && !t.ended && t.isUserFacing && s.aiGeneratedLabel != "" && startsNonJSONText(t.firstByte) {
 		restored += "\n\n" + s.aiGeneratedLabel
 	}
 	t.ended = ended
 	return restored
 }
 
-// stablePrefixLen returns the length of the part of t.withheldText that contains neither an incomplete
+// releasableTextLen returns the length of the part of t.withheldText that contains neither an incomplete
 // placeholder nor a value that may continue.
-func (s *Session) stablePrefixLen(t *streamedText) int {
+func (s *Session) releasableTextLen(t *streamedText) int {
 	text := t.withheldText
 	n := incompletePlaceholderStart(text)
 	if !s.masker.inspectsResponses {
@@ -83,7 +83,7 @@ func (s *Session) stablePrefixLen(t *streamedText) int {
 		n--
 	}
 	// A policy's custom pattern or word can match any character, so any trailing text may start a sensitive value.
-	if s.masker.hasFreeTextRules {
+	if s.masker.canMatchArbitraryText {
 		n = min(n, earliest)
 	}
 	for n > 0 && n < len(text) && !utf8.RuneStart(text[n]) {

@@ -16,11 +16,11 @@ type flowID struct {
 // flow is a linked list of the waiters with the same flowID, in order of arrival. It is deleted when
 // it becomes empty.
 type flow struct {
-	id             flowID
-	head, tail     *waiter
-	numWaiters     int
-	roundRobinTurn uint64 // round-robin position, incremented on each admission; lower goes first
-	agedPriority   int    // priority raised by waiting time; recomputed on each pass over the queue
+	id                flowID
+	head, tail        *waiter
+	numWaiters        int
+	roundRobinTurn    uint64 // round-robin position, incremented on each admission; lower goes first
+	priorityWithAging int    // priority raised by waiting time; recomputed on each pass over the queue
 }
 
 // waiter is a caller that is blocked in Enter.
@@ -63,7 +63,7 @@ func (q *Queue) enqueue(w *waiter) {
 	id := flowID{w.ticket.Key, w.ticket.Priority}
 	f := q.flows[id]
 	if f == nil {
-		f = &flow{id: id, roundRobinTurn: q.lastServedTurn + 1}
+		f = &flow{id: id, roundRobinTurn: q.lastRoundRobinTurn + 1}
 		q.flows[id] = f
 	}
 	q.lastArrivalSeq++
@@ -104,8 +104,8 @@ func (q *Queue) remove(w *waiter, result error) {
 	w.result <- result
 }
 
-// agedPriorityOf returns the priority of f, raised according to the age of its oldest waiter.
-func (q *Queue) agedPriorityOf(f *flow, now time.Time) int {
+// priorityWithAgingOf returns the priority of f, raised according to the age of its oldest waiter.
+func (q *Queue) priorityWithAgingOf(f *flow, now time.Time) int {
 	return f.id.priority + int(now.Sub(f.head.enqueuedAt)/q.cfg.AgeStep)
 }
 
@@ -119,24 +119,24 @@ func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	for _, f := range q.flows {
 		w := f.head
 		exclusive := w.blocksAllRequests || now.Sub(w.enqueuedAt) >= q.cfg.MaxOvertake
-		if w.blocked && exclusive && t.needs(w.blockingResource) && q.agedPriorityOf(f, now) >= t.Priority {
+		if w.blocked && exclusive && t.needs(w.blockingResource) && q.priorityWithAgingOf(f, now) >= t.Priority {
 			return true
 		}
 	}
 	return false
 }
 
-// makeRoom frees a place in a full queue for the request t. It evicts the newest waiter of the longest flow (the
+// evictWaiterToMakeRoom frees a place in a full queue for the request t. It evicts the newest waiter of the longest flow (the
 // waiters with one key and priority) if t's own flow is shorter, so that one key cannot fill the queue. It never
 // evicts a waiter of higher priority. It reports whether it evicted a waiter.
-func (q *Queue) makeRoom(t *Ticket) bool {
+func (q *Queue) evictWaiterToMakeRoom(t *Ticket) bool {
 	own := 0
 	if f := q.flows[flowID{t.Key, t.Priority}]; f != nil {
 		own = f.numWaiters
 	}
 	var longest *flow
 	for _, f := range q.flows {
-		if f.id.priority <= t.Priority && (longest == nil || f.isEvictedBefore(longest)) {
+		if f.id.priority <= t.Priority && (longest == nil || f.shouldLoseWaiterBefore(longest)) {
 			longest = f
 		}
 	}
@@ -147,9 +147,9 @@ func (q *Queue) makeRoom(t *Ticket) bool {
 	return true
 }
 
-// isEvictedBefore reports whether a full queue should evict a waiting request from f rather than from other. It
+// shouldLoseWaiterBefore reports whether a full queue should evict a waiting request from f rather than from other. It
 // prefers the flow with more waiters and, in a tie, the one whose last waiter arrived later.
-func (f *flow) isEvictedBefore(other *flow) bool {
+func (f *flow) shouldLoseWaiterBefore(other *flow) bool {
 	if f.numWaiters != other.numWaiters {
 		return f.numWaiters > other.numWaiters
 	}
@@ -163,12 +163,12 @@ func (q *Queue) dispatch() {
 		return
 	}
 	now := time.Now()
-	order := flowHeap(q.scratchFlows[:0])
+	order := flowHeap(q.reusableFlowBuffer[:0])
 	for _, f := range q.flows {
-		f.agedPriority = q.agedPriorityOf(f, now)
+		f.priorityWithAging = q.priorityWithAgingOf(f, now)
 		order = append(order, f)
 	}
-	q.scratchFlows = order
+	q.reusableFlowBuffer = order
 	heap.Init(&order)
 
 	for len(order) > 0 {
@@ -191,17 +191,17 @@ func (q *Queue) dispatch() {
 		}
 		q.remove(w, d.Err)
 		if d.Outcome == Admit {
-			q.lastServedTurn = max(q.lastServedTurn, f.roundRobinTurn)
+			q.lastRoundRobinTurn = max(q.lastRoundRobinTurn, f.roundRobinTurn)
 			f.roundRobinTurn++
 		}
 		if f.numWaiters == 0 {
 			heap.Pop(&order)
 			continue
 		}
-		f.agedPriority = q.agedPriorityOf(f, now)
+		f.priorityWithAging = q.priorityWithAgingOf(f, now)
 		heap.Fix(&order, 0)
 	}
-	clear(q.scratchFlows)
+	clear(q.reusableFlowBuffer)
 	q.scheduleNextDispatch()
 }
 
@@ -251,8 +251,8 @@ func (h flowHeap) Len() int      { return len(h) }
 func (h flowHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 func (h flowHeap) Less(i, j int) bool {
 	a, b := h[i], h[j]
-	if a.agedPriority != b.agedPriority {
-		return a.agedPriority > b.agedPriority
+	if a.priorityWithAging != b.priorityWithAging {
+		return a.priorityWithAging > b.priorityWithAging
 	}
 	if a.roundRobinTurn != b.roundRobinTurn {
 		return a.roundRobinTurn < b.roundRobinTurn

@@ -66,15 +66,15 @@ type Queue struct {
 	// increments it before that attempt, so Notify can safely return at once if it reads zero.
 	activeCallers atomic.Int64
 
-	mu             sync.Mutex // also held while the callers' try functions run
-	closed         bool
-	numWaiters     int
-	flows          map[flowID]*flow
-	lastServedTurn uint64  // round-robin turn of the most recently served flow
-	lastArrivalSeq uint64  // arrival sequence number of the most recent waiter
-	scratchFlows   []*flow // buffer that the dispatch method reuses to avoid allocations
-	timer          *time.Timer
-	timerDeadline  time.Time // when timer fires; zero if it is not set
+	mu                 sync.Mutex // also held while the callers' try functions run
+	closed             bool
+	numWaiters         int
+	flows              map[flowID]*flow
+	lastRoundRobinTurn uint64  // round-robin turn of the most recently served flow
+	lastArrivalSeq     uint64  // arrival sequence number of the most recent waiter
+	reusableFlowBuffer []*flow // buffer that the dispatch method reuses to avoid allocations
+	timer              *time.Timer
+	timerDeadline      time.Time // when timer fires; zero if it is not set
 }
 
 // New returns an empty queue.
@@ -145,7 +145,7 @@ func (q *Queue) tryOrEnqueue(ctx context.Context, t *Ticket, try func() Decision
 	if !t.Deadline.IsZero() && !now.Before(t.Deadline) {
 		return nil, errTimeout()
 	}
-	if q.numWaiters >= q.cfg.Len && !q.makeRoom(t) {
+	if q.numWaiters >= q.cfg.Len && !q.evictWaiterToMakeRoom(t) {
 		return nil, errFull()
 	}
 	w := &waiter{ticket: *t, tryAdmit: try, canceled: ctx.Done(), enqueuedAt: now, result: make(chan error, 1)}

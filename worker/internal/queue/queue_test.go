@@ -19,17 +19,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var tenant = queue.Resource{}
+var tenantResource = queue.Resource{}
 
 func accountResource(name string) queue.Resource { return queue.Resource{Level: 3, Name: name} }
 
 // semaphore is a resource of n units that logs the order of admissions.
 type semaphore struct {
-	mu       sync.Mutex
-	capacity int
-	maxUsed  int
-	used     int
-	log      []string
+	mu             sync.Mutex
+	capacity       int
+	maxUsed        int
+	used           int
+	admissionOrder []string
 }
 
 func (s *semaphore) acquire(name string, resource queue.Resource) func() queue.Decision {
@@ -45,7 +45,7 @@ func (s *semaphore) acquireN(name string, resource queue.Resource, n int, blocks
 		}
 		s.used += n
 		s.maxUsed = max(s.maxUsed, s.used)
-		s.log = append(s.log, name)
+		s.admissionOrder = append(s.admissionOrder, name)
 		return queue.Decision{Outcome: queue.Admit}
 	}
 }
@@ -57,7 +57,7 @@ func (s *semaphore) release(n int) {
 }
 
 func ticket(key string) queue.Ticket {
-	return queue.Ticket{Key: key, Resources: []queue.Resource{tenant, accountResource(key)}}
+	return queue.Ticket{Key: key, Resources: []queue.Resource{tenantResource, accountResource(key)}}
 }
 
 func errorCode(err error) string {
@@ -94,21 +94,21 @@ func (w *waiterGroup) drain(s *semaphore) {
 	w.wg.Wait()
 }
 
-func TestKeysAreServedRoundRobin(t *testing.T) {
+func TestQueuedRequestsOfDifferentAPIKeysAreAdmittedRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
 		s := &semaphore{capacity: 1}
-		w.enter(ticket("first"), s.acquire("first", tenant))
+		w.enter(ticket("first"), s.acquire("first", tenantResource))
 		for range 4 {
-			w.enter(ticket("a"), s.acquire("a", tenant))
+			w.enter(ticket("a"), s.acquire("a", tenantResource))
 		}
 		for range 2 {
-			w.enter(ticket("b"), s.acquire("b", tenant))
+			w.enter(ticket("b"), s.acquire("b", tenantResource))
 		}
-		w.enter(ticket("c"), s.acquire("c", tenant))
+		w.enter(ticket("c"), s.acquire("c", tenantResource))
 		w.drain(s)
-		if want := []string{"first", "a", "b", "c", "a", "b", "a", "a"}; !slices.Equal(s.log, want) {
-			t.Errorf("order: got %v, want %v", s.log, want)
+		if want := []string{"first", "a", "b", "c", "a", "b", "a", "a"}; !slices.Equal(s.admissionOrder, want) {
+			t.Errorf("order: got %v, want %v", s.admissionOrder, want)
 		}
 	})
 }
@@ -118,40 +118,40 @@ func TestKeyThatRequeuesAfterEachAdmissionDoesNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
 		s := &semaphore{capacity: 1}
-		w.enter(ticket("first"), s.acquire("first", tenant))
+		w.enter(ticket("first"), s.acquire("first", tenantResource))
 		for range 4 {
-			w.enter(ticket("many"), s.acquire("many", tenant))
+			w.enter(ticket("many"), s.acquire("many", tenantResource))
 		}
-		w.enter(ticket("one"), s.acquire("one", tenant))
+		w.enter(ticket("one"), s.acquire("one", tenantResource))
 		for range 8 { // the key "one" returns as soon as it has been served
 			s.release(1)
 			w.q.Notify()
 			synctest.Wait()
-			if s.log[len(s.log)-1] == "one" {
-				w.enter(ticket("one"), s.acquire("one", tenant))
+			if s.admissionOrder[len(s.admissionOrder)-1] == "one" {
+				w.enter(ticket("one"), s.acquire("one", tenantResource))
 			}
 		}
 		w.drain(s)
 		w.wg.Wait()
 		count := map[string]int{}
-		for i, name := range s.log[1:9] {
+		for i, name := range s.admissionOrder[1:9] {
 			count[name]++
 			if d := count["many"] - count["one"]; d < -1 || d > 1 {
-				t.Fatalf("unfair after %d: %v", i+1, s.log)
+				t.Fatalf("unfair after %d: %v", i+1, s.admissionOrder)
 			}
 		}
 	})
 }
 
-func TestWaitingRaisesPriority(t *testing.T) {
+func TestQueuedRequestGainsPriorityTheLongerItWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{AgeStep: time.Second})}
 		s := &semaphore{capacity: 1}
-		w.enter(ticket("first"), s.acquire("first", tenant))
+		w.enter(ticket("first"), s.acquire("first", tenantResource))
 		at := func(key string, priority int) {
 			tk := ticket(key)
 			tk.Priority = priority
-			w.enter(tk, s.acquire(key, tenant))
+			w.enter(tk, s.acquire(key, tenantResource))
 		}
 		at("low", -5)
 		at("high", 5)
@@ -162,8 +162,8 @@ func TestWaitingRaisesPriority(t *testing.T) {
 		time.Sleep(20 * time.Second) // aging raises the priority of "low" to 15
 		at("late", 10)
 		w.drain(s)
-		if want := []string{"first", "high", "mid", "low", "late"}; !slices.Equal(s.log, want) {
-			t.Errorf("order: got %v, want %v", s.log, want)
+		if want := []string{"first", "high", "mid", "low", "late"}; !slices.Equal(s.admissionOrder, want) {
+			t.Errorf("order: got %v, want %v", s.admissionOrder, want)
 		}
 	})
 }
@@ -172,36 +172,36 @@ func TestLowPriorityWaiterDoesNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
 		s := &semaphore{capacity: 1}
-		w.enter(ticket("first"), s.acquire("first", tenant))
+		w.enter(ticket("first"), s.acquire("first", tenantResource))
 		low := ticket("low")
 		low.Priority = -10
-		w.enter(low, s.acquire("low", tenant))
+		w.enter(low, s.acquire("low", tenantResource))
 		for i := range 60 { // there is always a high-priority waiter
 			high := ticket(fmt.Sprint("high", i))
 			high.Priority = 10
-			w.enter(high, s.acquire("high", tenant))
+			w.enter(high, s.acquire("high", tenantResource))
 			time.Sleep(time.Second)
 			s.release(1)
 			w.q.Notify()
 			synctest.Wait()
 		}
 		w.drain(s)
-		if at := slices.Index(s.log, "low"); at < 0 || at > 25 {
+		if at := slices.Index(s.admissionOrder, "low"); at < 0 || at > 25 {
 			t.Errorf("low priority was served as number %d, want before 25", at)
 		}
 	})
 }
 
-func TestBlockedWaiterDoesNotDelayOtherResources(t *testing.T) {
+func TestBlockedRequestDoesNotDelayRequestsThatNeedOtherResources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
 		mine, all := &semaphore{capacity: 1}, &semaphore{capacity: 100}
 		w.enter(ticket("a"), mine.acquire("a", accountResource("a")))
 		w.enter(ticket("a"), mine.acquire("a", accountResource("a")))
 		time.Sleep(time.Minute) // much longer than MaxOvertake
-		w.enter(ticket("b"), all.acquire("b", tenant))
-		if w.q.Len() != 1 || !slices.Equal(all.log, []string{"b"}) {
-			t.Errorf("b waits behind a's own limit: %d wait, %v", w.q.Len(), all.log)
+		w.enter(ticket("b"), all.acquire("b", tenantResource))
+		if w.q.Len() != 1 || !slices.Equal(all.admissionOrder, []string{"b"}) {
+			t.Errorf("b waits behind a's own limit: %d wait, %v", w.q.Len(), all.admissionOrder)
 		}
 		w.drain(mine)
 	})
@@ -211,14 +211,14 @@ func TestSmallRequestsOvertakeBlockedRequestOnlyForLimitedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{MaxOvertake: time.Second, AgeStep: time.Hour})}
 		s := &semaphore{capacity: 10}
-		w.enter(ticket("first"), s.acquireN("first", tenant, 5, false))
-		w.enter(ticket("big"), s.acquireN("big", tenant, 10, false))
-		w.enter(ticket("small"), s.acquireN("small", tenant, 1, false))
+		w.enter(ticket("first"), s.acquireN("first", tenantResource, 5, false))
+		w.enter(ticket("big"), s.acquireN("big", tenantResource, 10, false))
+		w.enter(ticket("small"), s.acquireN("small", tenantResource, 1, false))
 		if w.q.Len() != 1 {
 			t.Fatal("a small request could not overtake a large one that has just arrived")
 		}
 		time.Sleep(time.Second)
-		w.enter(ticket("late"), s.acquireN("late", tenant, 1, false))
+		w.enter(ticket("late"), s.acquireN("late", tenantResource, 1, false))
 		if w.q.Len() != 2 {
 			t.Fatalf("late overtook a big one that has waited long enough")
 		}
@@ -234,8 +234,8 @@ func TestSmallRequestsOvertakeBlockedRequestOnlyForLimitedTime(t *testing.T) {
 		s.release(10)
 		w.q.Notify()
 		w.wg.Wait()
-		if want := []string{"first", "small", "big", "late"}; !slices.Equal(s.log, want) {
-			t.Errorf("order: got %v, want %v", s.log, want)
+		if want := []string{"first", "small", "big", "late"}; !slices.Equal(s.admissionOrder, want) {
+			t.Errorf("order: got %v, want %v", s.admissionOrder, want)
 		}
 	})
 }
@@ -244,14 +244,14 @@ func TestCanceledWaiterUnblocksOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiterGroup{t: t, q: queue.New(queue.Config{})}
 		s := &semaphore{capacity: 10}
-		w.enter(ticket("first"), s.acquireN("first", tenant, 5, false))
+		w.enter(ticket("first"), s.acquireN("first", tenantResource, 5, false))
 		ctx, cancel := context.WithCancel(t.Context())
 		var err error
-		w.wg.Go(func() { err = w.q.Enter(ctx, ticket("big"), s.acquireN("big", tenant, 10, false)) })
+		w.wg.Go(func() { err = w.q.Enter(ctx, ticket("big"), s.acquireN("big", tenantResource, 10, false)) })
 		synctest.Wait()
-		w.enter(ticket("big"), s.acquireN("behind", tenant, 1, false))
+		w.enter(ticket("big"), s.acquireN("behind", tenantResource, 1, false))
 		time.Sleep(time.Minute)
-		w.enter(ticket("late"), s.acquireN("late", tenant, 1, false))
+		w.enter(ticket("late"), s.acquireN("late", tenantResource, 1, false))
 		if w.q.Len() != 3 {
 			t.Fatalf("%d wait, want 3", w.q.Len())
 		}
@@ -273,7 +273,7 @@ func TestEnterFailsOnDeadlineCancelFullQueueAndClose(t *testing.T) {
 				tk.Deadline = time.Now().Add(d)
 			}
 			out := make(chan error, 1)
-			go func() { out <- q.Enter(ctx, tk, s.acquire(key, tenant)) }()
+			go func() { out <- q.Enter(ctx, tk, s.acquire(key, tenantResource)) }()
 			synctest.Wait()
 			return out
 		}
@@ -329,7 +329,7 @@ func TestQueuedRequestGetsErrorIfLaterAdmissionAttemptRefusesIt(t *testing.T) {
 	})
 }
 
-func TestWaiterIsRetriedAfterDelayWithoutNotify(t *testing.T) {
+func TestQueuedRequestIsRetriedAfterItsDelayEvenIfNoCapacityIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := queue.New(queue.Config{})
 		start := time.Now()
@@ -337,7 +337,7 @@ func TestWaiterIsRetriedAfterDelayWithoutNotify(t *testing.T) {
 		err := q.Enter(t.Context(), ticket("a"), func() queue.Decision {
 			tries++
 			if left := 5*time.Second - time.Since(start); left > 0 {
-				return queue.Decision{Resource: tenant, After: min(left, 2*time.Second)}
+				return queue.Decision{Resource: tenantResource, After: min(left, 2*time.Second)}
 			}
 			return queue.Decision{Outcome: queue.Admit}
 		})
@@ -363,7 +363,7 @@ func TestThousandConcurrentWaitersRespectCapacity(t *testing.T) {
 			if i%5 == 0 {
 				go cancel()
 			}
-			err := q.Enter(ctx, ticket(key), s.acquire(key, tenant))
+			err := q.Enter(ctx, ticket(key), s.acquire(key, tenantResource))
 			mu.Lock()
 			if err == nil {
 				served++
@@ -380,8 +380,8 @@ func TestThousandConcurrentWaitersRespectCapacity(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if served < 800 || served+canceled != 1000 || s.used != 0 || s.maxUsed > 7 || len(s.log) != served {
-		t.Errorf("served %d, canceled %d, in use %d, most %d, admitted %d", served, canceled, s.used, s.maxUsed, len(s.log))
+	if served < 800 || served+canceled != 1000 || s.used != 0 || s.maxUsed > 7 || len(s.admissionOrder) != served {
+		t.Errorf("served %d, canceled %d, in use %d, most %d, admitted %d", served, canceled, s.used, s.maxUsed, len(s.admissionOrder))
 	}
 	if q.Len() != 0 {
 		t.Errorf("%d waiters are left", q.Len())
@@ -410,7 +410,7 @@ func BenchmarkPass1000Keys(b *testing.B) {
 	ctx, cancel := context.WithCancel(b.Context())
 	var wg sync.WaitGroup
 	for i := range 1000 {
-		wg.Go(func() { _ = q.Enter(ctx, ticket(fmt.Sprint(i)), s.acquire("", tenant)) })
+		wg.Go(func() { _ = q.Enter(ctx, ticket(fmt.Sprint(i)), s.acquire("", tenantResource)) })
 	}
 	for q.Len() < 1000 {
 		runtime.Gosched()

@@ -24,12 +24,12 @@ func (r *Router) SelectCredential(t *Target) (available bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.credentialTurn++
+	r.credentialRotationCounter++
 	t.Credential = 0
 	count := len(t.Provider.Credentials)
 	var earliest time.Time
 	for i := range count {
-		index := (r.credentialTurn + i) % count
+		index := (r.credentialRotationCounter + i) % count
 		var until time.Time
 		if b := r.breakers[credentialBreakerID(t.Provider, index)]; b != nil && time.Now().Before(b.openUntil) {
 			until = b.openUntil

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// preferredRank is the rank of the target to try first. It is lower than every rank that is derived from
+	// preferredTargetRank is the rank of the target to try first. It is lower than every rank that is derived from
 	// a latency.
-	preferredRank = -1
+	preferredTargetRank = -1
 
 	// latencyRatioToSwitchTarget is the fraction of the fastest target's latency that another target must
 	// stay below to replace it. It keeps traffic from flapping between similar targets.
@@ -25,13 +25,13 @@ const (
 	// gets one request, so that its latency stays up to date.
 	requestsPerLatencyMeasurement = 100
 
-	// latencySmoothing sets the weight of a new sample in the moving average of a latency: the average moves
-	// by 1/latencySmoothing of the difference.
-	latencySmoothing = 8
+	// latencySmoothingDivisor sets the weight of a new sample in the moving average of a latency: the average moves
+	// by 1/latencySmoothingDivisor of the difference.
+	latencySmoothingDivisor = 8
 
-	// maxConversations is the number of conversations at which the table that keeps each conversation on its
+	// maxTrackedConversations is the number of conversations at which the table that keeps each conversation on its
 	// target is cleared.
-	maxConversations = 4096
+	maxTrackedConversations = 4096
 )
 
 // Request holds the properties of a request that Rank uses.
@@ -46,22 +46,22 @@ type Request struct {
 
 // routeTargetID identifies a target (a provider's model) by the name of its route and its index in that route's
 // list of targets.
-type routePosition struct {
-	route    string
-	position int
+type routeTargetID struct {
+	routeName   string
+	targetIndex int
 }
 
-// fastestTargetKey identifies a comparison of the latencies of one route's targets. Streams and unary responses
+// latencyComparisonKey identifies a comparison of the latencies of one route's targets. Streams and unary responses
 // have different latencies, so they are compared separately.
-type fastestTargetKey struct {
-	route  string
-	stream bool
+type latencyComparisonKey struct {
+	route       string
+	isStreaming bool
 }
 
 // fastestTargetState is the state of a route that prefers its fastest target.
 type fastestTargetState struct {
-	numRequests     int // number of requests so far
-	fastestPosition int // index of the fastest target in the route's list of targets
+	numRequests        int // number of requests so far
+	fastestTargetIndex int // index of the fastest target in the route's list of targets
 }
 
 // Rank applies the route's load balancing strategy to the available candidates; Sort then orders
@@ -87,9 +87,9 @@ func Rank[C Candidate](s *Selection, req Request, candidates []C) {
 	}
 
 	if req.Order == manifest.Fastest {
-		r.pickFastestLocked(req, available).rank = preferredRank
+		r.pickFastestLocked(req, available).rank = preferredTargetRank
 	} else {
-		r.pickWeightedLocked(req.Route, available, conversation, continued).rank = preferredRank
+		r.pickWeightedLocked(req.Route, available, conversation, continued).rank = preferredTargetRank
 	}
 }
 
@@ -108,7 +108,7 @@ func (r *Router) pickWeightedLocked(route string, targets []*Target, conversatio
 	var picked *Target
 	var totalWeight, highestCredit int
 	for _, t := range targets {
-		id := routePosition{route, t.Position}
+		id := routeTargetID{route, t.Position}
 		weight := int(max(t.Weight, 1))
 		totalWeight += weight
 		r.roundRobinCredits[id] += weight
@@ -116,9 +116,9 @@ func (r *Router) pickWeightedLocked(route string, targets []*Target, conversatio
 			picked, highestCredit = t, r.roundRobinCredits[id]
 		}
 	}
-	r.roundRobinCredits[routePosition{route, picked.Position}] -= totalWeight
+	r.roundRobinCredits[routeTargetID{route, picked.Position}] -= totalWeight
 
-	if len(r.targetByConversation) >= maxConversations {
+	if len(r.targetByConversation) >= maxTrackedConversations {
 		clear(r.targetByConversation)
 	}
 	r.targetByConversation[conversation] = picked.Position
@@ -150,14 +150,14 @@ func (r *Router) conversationID(req Request) (id uint64, continued bool) {
 	if sessionID != nil {
 		identity, continued = sessionID, true
 	}
-	return maphash.Bytes(r.seed, append([]byte(req.Key), identity...)), continued
+	return maphash.Bytes(r.conversationHashSeed, append([]byte(req.Key), identity...)), continued
 }
 
 // pickFastestLocked ranks the targets by their average latency and returns the fastest. Once in every
 // requestsPerLatencyMeasurement requests, it returns each target in turn instead, so that all latencies stay up to
 // date.
 func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
-	id := fastestTargetKey{req.Route, req.Stream}
+	id := latencyComparisonKey{req.Route, req.Stream}
 	state := r.fastestTargets[id]
 	if state == nil {
 		state = &fastestTargetState{}
@@ -169,7 +169,7 @@ func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
 	fastest := targets[0]
 	for _, t := range targets {
 		t.rank = float64(*r.breakerLocked(t.modelBreakerID()).latency(req.Stream))
-		if t.Position == state.fastestPosition {
+		if t.Position == state.fastestTargetIndex {
 			t.rank *= latencyRatioToSwitchTarget
 		}
 		if t.rank < fastest.rank {
@@ -180,7 +180,7 @@ func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
 	if turn < len(targets) {
 		return targets[turn]
 	}
-	state.fastestPosition = fastest.Position
+	state.fastestTargetIndex = fastest.Position
 	return fastest
 }
 
@@ -190,7 +190,7 @@ func (r *Router) RecordLatency(t *Target, stream bool, latency time.Duration) {
 	defer r.mu.Unlock()
 	average := r.breakerLocked(t.modelBreakerID()).latency(stream)
 	previous := cmp.Or(*average, latency)
-	*average = previous + (latency-previous)/latencySmoothing
+	*average = previous + (latency-previous)/latencySmoothingDivisor
 }
 
 // latency returns a pointer to the average latency of streams or of unary responses.

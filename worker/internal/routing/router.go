@@ -44,21 +44,21 @@ type Candidate interface {
 // Router holds the circuit breakers and load balancing state of a tenant. It is safe for
 // concurrent use.
 type Router struct {
-	notifyChanged func()
-	seed          maphash.Seed
+	notifyChanged        func()
+	conversationHashSeed maphash.Seed
 
 	mu       sync.Mutex
 	breakers map[breakerID]*breaker
 	// roundRobinCredits holds the smooth weighted round-robin counter of each target of a weighted route.
-	roundRobinCredits map[routePosition]int
+	roundRobinCredits map[routeTargetID]int
 	// targetByConversation maps a conversation's hash to the position of the target that serves it.
 	targetByConversation map[uint64]int
 	// fastestTargets holds the state of the routes that prefer the fastest target.
-	fastestTargets map[fastestTargetKey]*fastestTargetState
+	fastestTargets map[latencyComparisonKey]*fastestTargetState
 	// retryBudget counts successful responses that have not been spent on retries.
 	retryBudget int
-	// credentialTurn increases with every selection, so that credentials are used in rotation.
-	credentialTurn int
+	// credentialRotationCounter increases with every selection, so that credentials are used in rotation.
+	credentialRotationCounter int
 }
 
 // NewRouter returns a Router whose breakers are all closed. It calls notifyChanged whenever the
@@ -66,11 +66,11 @@ type Router struct {
 func NewRouter(notifyChanged func()) *Router {
 	return &Router{
 		notifyChanged:        notifyChanged,
-		seed:                 maphash.MakeSeed(),
+		conversationHashSeed: maphash.MakeSeed(),
 		breakers:             map[breakerID]*breaker{},
-		roundRobinCredits:    map[routePosition]int{},
+		roundRobinCredits:    map[routeTargetID]int{},
 		targetByConversation: map[uint64]int{},
-		fastestTargets:       map[fastestTargetKey]*fastestTargetState{},
+		fastestTargets:       map[latencyComparisonKey]*fastestTargetState{},
 	}
 }
 
@@ -126,12 +126,12 @@ func (r *Router) Status() []control.TargetStatus {
 			Overruns: b.costOverruns,
 		})
 	}
-	slices.SortFunc(statuses, compareStatus)
+	slices.SortFunc(statuses, compareTargetStatus)
 	return statuses[:min(len(statuses), control.MaxTargets)]
 }
 
-// compareStatus sorts targets with an open circuit breaker before healthy ones, and otherwise by name.
-func compareStatus(x, y control.TargetStatus) int {
+// compareTargetStatus sorts targets with an open circuit breaker before healthy ones, and otherwise by name.
+func compareTargetStatus(x, y control.TargetStatus) int {
 	xServing, yServing := x.State == control.TargetServing, y.State == control.TargetServing
 	switch {
 	case xServing && !yServing:

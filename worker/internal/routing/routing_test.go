@@ -22,17 +22,17 @@ func newSelection(r *Router) *Selection {
 	return &s
 }
 
-// twoTargets returns a route with one target at each of the providers "a" and "b".
-func twoTargets() []*Target {
+// newTwoTestTargets returns a route with one target at each of the providers "a" and "b".
+func newTwoTestTargets() []*Target {
 	return []*Target{
 		{Provider: &control.Provider{Name: "a"}, Model: "m", Position: 0},
 		{Provider: &control.Provider{Name: "b"}, Model: "m", Position: 1},
 	}
 }
 
-// firstProvider returns the provider of twoTargets that the request of s tries first.
-func firstProvider(s *Selection) string {
-	targets := twoTargets()
+// firstProviderTried returns the provider of newTwoTestTargets that the request of s tries first.
+func firstProviderTried(s *Selection) string {
+	targets := newTwoTestTargets()
 	Sort(s, targets)
 	return targets[0].Provider.Name
 }
@@ -41,7 +41,7 @@ func firstProvider(s *Selection) string {
 func countFirstProviders(r *Router, req Request, n int, weights ...int64) map[string]int {
 	counts := map[string]int{}
 	for range n {
-		s, targets := newSelection(r), twoTargets()
+		s, targets := newSelection(r), newTwoTestTargets()
 		for i, weight := range weights {
 			targets[i].Weight = weight
 		}
@@ -52,9 +52,9 @@ func countFirstProviders(r *Router, req Request, n int, weights ...int64) map[st
 	return counts
 }
 
-func TestCooldownDoublesUntilSingleProbeSucceeds(t *testing.T) {
+func TestCircuitBreakerCooldownDoublesUntilSingleTrialRequestSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, a := newTestRouter(), twoTargets()[0]
+		r, a := newTestRouter(), newTwoTestTargets()[0]
 		var previous time.Duration
 		for range 12 {
 			r.RecordFailure(a, time.Now())
@@ -62,7 +62,7 @@ func TestCooldownDoublesUntilSingleProbeSucceeds(t *testing.T) {
 			r.RecordFailure(a, openedAt.Add(-time.Second)) // an older attempt must not extend the cooldown
 
 			probe := newSelection(r)
-			for firstProvider(probe) != "a" {
+			for firstProviderTried(probe) != "a" {
 				time.Sleep(100 * time.Millisecond)
 			}
 			cooldown := time.Since(openedAt)
@@ -72,10 +72,10 @@ func TestCooldownDoublesUntilSingleProbeSucceeds(t *testing.T) {
 			}
 			previous = cooldown
 
-			if firstProvider(newSelection(r)) != "b" {
+			if firstProviderTried(newSelection(r)) != "b" {
 				t.Error("two requests probe at the same time")
 			}
-			if firstProvider(probe) != "a" {
+			if firstProviderTried(probe) != "a" {
 				t.Error("the probing request was routed elsewhere when it left the queue")
 			}
 		}
@@ -83,44 +83,44 @@ func TestCooldownDoublesUntilSingleProbeSucceeds(t *testing.T) {
 		r.RecordFailure(a, time.Now())
 		time.Sleep(maxCooldown)
 		abandoned := newSelection(r)
-		firstProvider(abandoned)
+		firstProviderTried(abandoned)
 		abandoned.Release()
-		if firstProvider(newSelection(r)) != "a" {
+		if firstProviderTried(newSelection(r)) != "a" {
 			t.Error("no request may probe after the prober was released")
 		}
 
 		r.RecordSuccess(a, time.Now())
-		if firstProvider(newSelection(r)) != "a" || r.Status()[0].State != control.TargetServing {
+		if firstProviderTried(newSelection(r)) != "a" || r.Status()[0].State != control.TargetServing {
 			t.Error("the breaker is still open after a success")
 		}
 	})
 }
 
-func TestSlowFailureLengthensCooldown(t *testing.T) {
+func TestProviderThatTakesLongToFailGetsLongerCircuitBreakerCooldown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, start := newTestRouter(), time.Now()
 		time.Sleep(10 * time.Second)
-		r.RecordUnreachable(twoTargets()[0], start)
+		r.RecordUnreachable(newTwoTestTargets()[0], start)
 		time.Sleep(minCooldownToAttemptRatio * 10 * time.Second * 3 / 4)
-		if firstProvider(newSelection(r)) != "b" {
+		if firstProviderTried(newSelection(r)) != "b" {
 			t.Error("the target is probed although probes would take more than a tenth of the time")
 		}
 	})
 }
 
 func TestFailureOfOneModelAffectsOtherModelsOnlyIfHostIsUnreachable(t *testing.T) {
-	other := twoTargets()[0]
+	other := newTwoTestTargets()[0]
 	other.Model = "other"
 
 	r := newTestRouter()
 	r.RecordUnreachable(other, time.Now())
-	if firstProvider(newSelection(r)) != "b" {
+	if firstProviderTried(newSelection(r)) != "b" {
 		t.Error("another model of an unreachable host is tried first")
 	}
 
 	r = newTestRouter()
 	r.RecordFailure(other, time.Now())
-	if firstProvider(newSelection(r)) != "a" {
+	if firstProviderTried(newSelection(r)) != "a" {
 		t.Error("the failure of one model opened the breaker of another")
 	}
 }
@@ -137,21 +137,21 @@ func TestClientDisconnectOpensCircuitBreakerOfUnresponsiveProvider(t *testing.T)
 		{"long wait while other requests succeed", minWaitBeforeDisconnectIsFailure, true, "a"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r, a := newTestRouter(), twoTargets()[0]
+			r, a := newTestRouter(), newTwoTestTargets()[0]
 			start := time.Now()
 			time.Sleep(tc.wait)
 			if tc.servesOthers {
 				r.RecordSuccess(a, start)
 			}
 			r.RecordDisconnect(a, start)
-			if got := firstProvider(newSelection(r)); got != tc.want {
+			if got := firstProviderTried(newSelection(r)); got != tc.want {
 				t.Errorf("%s: the next request goes to %s, want %s", tc.name, got, tc.want)
 			}
 		})
 	}
 }
 
-func TestWeightedRouteGivesExactShares(t *testing.T) {
+func TestWeightedRouteSplitsRequestsExactlyByTargetWeight(t *testing.T) {
 	req := Request{Order: manifest.Weighted}
 	for _, weights := range []struct{ a, b int64 }{{0, 0}, {1, 1}, {3, 1}, {1, 4}, {7, 3}} {
 		r := newTestRouter()
@@ -159,14 +159,14 @@ func TestWeightedRouteGivesExactShares(t *testing.T) {
 		if got := countFirstProviders(r, req, wantA+wantB, weights.a, weights.b); got["a"] != wantA || got["b"] != wantB {
 			t.Errorf("weights %v: %v", weights, got)
 		}
-		r.RecordFailure(twoTargets()[0], time.Now())
+		r.RecordFailure(newTwoTestTargets()[0], time.Now())
 		if got := countFirstProviders(r, req, 5, weights.a, weights.b); got["b"] != 5 {
 			t.Errorf("while a is in cooldown: %v", got)
 		}
 	}
 }
 
-func TestConversationStaysOnItsTargetWhileAvailable(t *testing.T) {
+func TestConversationStaysWithSameProviderWhileThatProviderIsAvailable(t *testing.T) {
 	for name, makeBody := range map[string]func(id string, continued bool) string{
 		"first message": func(id string, continued bool) string {
 			body := `{"messages":[{"role":"system","content":"be brief"},{"role":"user","content":"` + id + `"}`
@@ -210,7 +210,7 @@ func TestConversationStaysOnItsTargetWhileAvailable(t *testing.T) {
 			}
 		}
 
-		r.RecordFailure(twoTargets()[0], time.Now())
+		r.RecordFailure(newTwoTestTargets()[0], time.Now())
 		for id := range startedAt {
 			if route(id, true) != "b" {
 				t.Errorf("%s: a conversation stays on a target in cooldown", name)
@@ -220,7 +220,7 @@ func TestConversationStaysOnItsTargetWhileAvailable(t *testing.T) {
 }
 
 func TestLatencyRoutingSwitchesTargetOnlyForClearlyLowerLatency(t *testing.T) {
-	r, targets := newTestRouter(), twoTargets()
+	r, targets := newTestRouter(), newTwoTestTargets()
 	measure := func(stream bool, a, b time.Duration) {
 		for range 100 {
 			r.RecordLatency(targets[0], stream, a)

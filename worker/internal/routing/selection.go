@@ -16,7 +16,7 @@ const maxSkippedTargetListBytes = 256
 type Selection struct {
 	router          *Router
 	keepsRouteOrder bool
-	probing         bool // the request may be the trial request of a half-open circuit breaker
+	isBreakerProbe  bool // the request may be the trial request of a half-open circuit breaker
 }
 
 // NewSelection returns the routing state for a new request. If pinned is true, Sort keeps the
@@ -43,21 +43,21 @@ func Sort[C Candidate](s *Selection, candidates []C) (skipped string) {
 	now := time.Now()
 	slices.SortFunc(candidates, func(a, b C) int {
 		x, y := a.RoutingTarget(), b.RoutingTarget()
-		return cmp.Or(s.unavailableUntilLocked(x, now).Compare(s.unavailableUntilLocked(y, now)), comparePreference(x, y))
+		return cmp.Or(s.unavailableUntilLocked(x, now).Compare(s.unavailableUntilLocked(y, now)), compareTargetPreference(x, y))
 	})
 
 	first := candidates[0].RoutingTarget()
 	s.startProbeLocked(first, now)
 	for _, c := range candidates[1:] {
-		if t := c.RoutingTarget(); comparePreference(t, first) < 0 && len(skipped) < maxSkippedTargetListBytes {
+		if t := c.RoutingTarget(); compareTargetPreference(t, first) < 0 && len(skipped) < maxSkippedTargetListBytes {
 			skipped = strings.TrimSpace(skipped + " " + t.Provider.Name + "/" + t.Label)
 		}
 	}
 	return skipped
 }
 
-// comparePreference compares two targets without regard to their breakers.
-func comparePreference(x, y *Target) int {
+// compareTargetPreference compares two targets without regard to their breakers.
+func compareTargetPreference(x, y *Target) int {
 	return cmp.Or(cmp.Compare(x.rank, y.rank), cmp.Compare(x.Position, y.Position))
 }
 
@@ -68,7 +68,7 @@ func (s *Selection) startProbeLocked(t *Target, now time.Time) {
 		b := s.router.breakers[id]
 		if b != nil && b.isOpen() && !now.Before(b.openUntil) && b.probingRequest == nil {
 			b.probingRequest = s
-			s.probing = true
+			s.isBreakerProbe = true
 			s.router.notifyChanged()
 		}
 	}
@@ -94,7 +94,7 @@ func (s *Selection) unavailableUntilLocked(t *Target, now time.Time) (until time
 // Release is called when the request ends. If the request was the trial request of a half-open circuit breaker and
 // got no result, Release lets another request take over that role.
 func (s *Selection) Release() {
-	if !s.probing {
+	if !s.isBreakerProbe {
 		return
 	}
 	r := s.router

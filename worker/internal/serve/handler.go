@@ -27,9 +27,9 @@ import (
 // endpointHandler serves one endpoint. in is the parsed form of r.
 type endpointHandler func(h *Handler, w http.ResponseWriter, r *http.Request, in call.Request)
 
-// localHandlers is the read-only table of the endpoints that the worker serves without a provider. All
-// other endpoints are served by serveMetered.
-var localHandlers = map[bulkhead.Endpoint]endpointHandler{
+// handlersWithoutProviderCall is the read-only table of the endpoints that the worker serves without a provider. All
+// other endpoints are served by serveProviderCall.
+var handlersWithoutProviderCall = map[bulkhead.Endpoint]endpointHandler{
 	bulkhead.Models:   (*Handler).listModels,
 	bulkhead.Model:    (*Handler).getModel,
 	bulkhead.Feedback: (*Handler).recordFeedback,
@@ -66,9 +66,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	pathID, _ := spec.MatchPath(path)
 
-	handle, ok := localHandlers[spec.Endpoint]
+	handle, ok := handlersWithoutProviderCall[spec.Endpoint]
 	if !ok {
-		handle = (*Handler).serveMetered
+		handle = (*Handler).serveProviderCall
 	}
 	handle(h, w, r, newCallRequest(r, meta, spec.Endpoint, pathID))
 }
@@ -123,8 +123,8 @@ func forwardedHeaders(header http.Header) map[string]string {
 	return forwarded
 }
 
-// serveMetered serves an endpoint that calls a provider.
-func (h *Handler) serveMetered(w http.ResponseWriter, r *http.Request, in call.Request) {
+// serveProviderCall serves an endpoint that calls a provider.
+func (h *Handler) serveProviderCall(w http.ResponseWriter, r *http.Request, in call.Request) {
 	if complete := h.caller.Do(r.Context(), in, flushingWriter{w}); !complete {
 		panic(http.ErrAbortHandler)
 	}

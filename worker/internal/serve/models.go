@@ -25,7 +25,7 @@ const (
 
 // listModels serves GET /v1/models with the models that the sender may use.
 func (h *Handler) listModels(w http.ResponseWriter, r *http.Request, in call.Request) {
-	format := clientFormat(r)
+	format := clientAPIFormat(r)
 	models, err := h.caller.Models(r.Context(), in)
 	if err != nil {
 		writeError(w, err, format, in.Meta.Request)
@@ -34,7 +34,7 @@ func (h *Handler) listModels(w http.ResponseWriter, r *http.Request, in call.Req
 
 	query := r.URL.Query()
 	if format == bulkhead.Anthropic {
-		page, err := anthropicPage(models, query)
+		page, err := anthropicModelListPage(models, query)
 		if err != nil {
 			writeError(w, err, format, in.Meta.Request)
 			return
@@ -43,16 +43,16 @@ func (h *Handler) listModels(w http.ResponseWriter, r *http.Request, in call.Req
 		return
 	}
 
-	list := map[string]any{"object": "list", "data": describeAll(models, openAIModel)}
+	list := map[string]any{"object": "list", "data": describeModels(models, openAIModel)}
 	if query.Has("client_version") { // Codex sends this parameter and reads only "models"
-		list["models"] = describeAll(models, codexModel)
+		list["models"] = describeModels(models, codexModel)
 	}
 	writeJSON(w, list)
 }
 
 // getModel serves GET /v1/models/{id}.
 func (h *Handler) getModel(w http.ResponseWriter, r *http.Request, in call.Request) {
-	format := clientFormat(r)
+	format := clientAPIFormat(r)
 	models, err := h.caller.Models(r.Context(), in)
 	if err != nil {
 		writeError(w, err, format, in.Meta.Request)
@@ -71,8 +71,8 @@ func (h *Handler) getModel(w http.ResponseWriter, r *http.Request, in call.Reque
 	}
 }
 
-// clientFormat returns the API that the client speaks. Both APIs list models under the same path.
-func clientFormat(r *http.Request) bulkhead.APIFormat {
+// clientAPIFormat returns the API that the client speaks. Both APIs list models under the same path.
+func clientAPIFormat(r *http.Request) bulkhead.APIFormat {
 	if r.Header.Get("Anthropic-Version") != "" {
 		return bulkhead.Anthropic
 	}
@@ -84,8 +84,8 @@ func searchModels(models []call.Model, name string) (i int, found bool) {
 	return slices.BinarySearchFunc(models, name, func(m call.Model, name string) int { return cmp.Compare(m.Name, name) })
 }
 
-// describeAll returns the JSON objects that describe returns for the models.
-func describeAll(models []call.Model, describe func(call.Model) any) []any {
+// describeModels returns the JSON objects that describe returns for the models.
+func describeModels(models []call.Model, describe func(call.Model) any) []any {
 	objects := make([]any, len(models))
 	for i, m := range models {
 		objects[i] = describe(m)
@@ -101,9 +101,9 @@ func anthropicModel(m call.Model) any {
 	return map[string]any{"type": "model", "id": m.Name, "display_name": m.Name, "created_at": time.Unix(modelCreatedAt, 0).UTC()}
 }
 
-// anthropicPage returns the page of models that the parameters limit, after_id and before_id select,
+// anthropicModelListPage returns the page of models that the parameters limit, after_id and before_id select,
 // as described at platform.claude.com/docs/en/api/models-list. The IDs need not exist any more.
-func anthropicPage(models []call.Model, query url.Values) (any, error) {
+func anthropicModelListPage(models []call.Model, query url.Values) (any, error) {
 	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultPageSize)))
 	if err != nil || limit < 1 || limit > maxPageSize {
 		message := fmt.Sprintf("limit must be an integer from 1 to %d.", maxPageSize)
@@ -125,7 +125,7 @@ func anthropicPage(models []call.Model, query url.Values) (any, error) {
 	}
 	models = models[:min(len(models), limit)]
 
-	page := map[string]any{"data": describeAll(models, anthropicModel), "has_more": hasMore, "first_id": nil, "last_id": nil}
+	page := map[string]any{"data": describeModels(models, anthropicModel), "has_more": hasMore, "first_id": nil, "last_id": nil}
 	if len(models) > 0 {
 		page["first_id"], page["last_id"] = models[0].Name, models[len(models)-1].Name
 	}

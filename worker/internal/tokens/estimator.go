@@ -17,26 +17,26 @@ import (
 )
 
 const (
-	// maxEntries is the maximum number of entries in each map of an Estimator.
-	maxEntries = 4096
+	// maxEstimatorMapEntries is the maximum number of entries in each map of an Estimator.
+	maxEstimatorMapEntries = 4096
 
-	// learnedRatioTTL is how long a learned ratio of reported to estimated tokens stays valid after the last
+	// learnedTokenRatioTTL is how long a learned ratio of reported to estimated tokens stays valid after the last
 	// response. It keeps a single wrong report from making all later requests exceed their limits.
-	learnedRatioTTL = 10 * time.Minute
+	learnedTokenRatioTTL = 10 * time.Minute
 
-	// ratioDecayDivisor sets how slowly a learned token ratio falls: after a lower observation, it moves by
-	// 1/ratioDecayDivisor of the difference.
-	ratioDecayDivisor = 64
+	// tokenRatioDecayDivisor sets how slowly a learned token ratio falls: after a lower observation, it moves by
+	// 1/tokenRatioDecayDivisor of the difference.
+	tokenRatioDecayDivisor = 64
 
 	// The upper bound for a prompt's tokens is safetyMarginFactor times the expected count, plus safetyMarginTokens.
 	safetyMarginFactor = 1.25
 	safetyMarginTokens = 64
 
-	// Before the first response, a prompt is bounded by initialTokenRatio times its size-based estimate,
+	// Before the first response, a prompt is bounded by initialEstimateMultiplier times its size-based estimate,
 	// plus chatTemplateTokens. Text has at most one token per two bytes, except for rare scripts and
 	// long numbers, and the provider's chat template adds some tokens.
-	initialTokenRatio  = 2
-	chatTemplateTokens = 512
+	initialEstimateMultiplier = 2
+	chatTemplateTokens        = 512
 
 	// maxProviderAddedTokens is how many tokens a prompt may gain from objects that the provider stores
 	// and from tools that it runs.
@@ -57,11 +57,11 @@ type Estimator struct {
 	// When the recent map is full, it replaces the older one, so the newest entries are never evicted.
 	recentTokensByHash map[uint64]int64
 	olderTokensByHash  map[uint64]int64
-	ratios             map[promptClass]tokenRatio
+	ratios             map[promptClass]reportedToEstimatedRatio
 }
 
-// tokenRatio is the number of reported tokens per estimated token. It rises at once and falls slowly.
-type tokenRatio struct {
+// reportedToEstimatedRatio is the number of reported tokens per estimated token. It rises at once and falls slowly.
+type reportedToEstimatedRatio struct {
 	value     float64
 	updatedAt time.Time
 }
@@ -70,8 +70,8 @@ type tokenRatio struct {
 // tokens.
 type promptClass struct {
 	provider, model       string
-	tokenCountBitLen      int  // size class: the bit length of the estimated token count
-	mediaCountBitLen      int  // size class: the bit length of the estimated media token count
+	tokenCountSizeClass   int  // size class: the bit length of the estimated token count
+	mediaTokenSizeClass   int  // size class: the bit length of the estimated media token count
 	providerMayAddContent bool // the provider may add stored objects or tool results to the prompt
 }
 
@@ -85,7 +85,7 @@ type Prompt struct {
 
 // NewEstimator returns an Estimator without any observations.
 func NewEstimator() *Estimator {
-	return &Estimator{seed: maphash.MakeSeed(), recentTokensByHash: map[uint64]int64{}, ratios: map[promptClass]tokenRatio{}}
+	return &Estimator{seed: maphash.MakeSeed(), recentTokensByHash: map[uint64]int64{}, ratios: map[promptClass]reportedToEstimatedRatio{}}
 }
 
 // HashBody returns the hash of a request body for use with Prompt.
@@ -109,8 +109,8 @@ func (e *Estimator) Prompt(provider, model string, bodyHash uint64, summary *sca
 		class: promptClass{
 			provider:              provider,
 			model:                 model,
-			tokenCountBitLen:      bits.Len64(uint64(estimate)),
-			mediaCountBitLen:      bits.Len64(uint64(summary.MediaTokens)),
+			tokenCountSizeClass:   bits.Len64(uint64(estimate)),
+			mediaTokenSizeClass:   bits.Len64(uint64(summary.MediaTokens)),
 			providerMayAddContent: expandable,
 		},
 		estimatedTokens:         estimate,
@@ -124,12 +124,12 @@ func (e *Estimator) Bound(p Prompt, now time.Time) (upper, likely int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	upper, likely = p.estimatedTokens*initialTokenRatio+chatTemplateTokens, p.estimatedTokens
+	upper, likely = p.estimatedTokens*initialEstimateMultiplier+chatTemplateTokens, p.estimatedTokens
 	if p.class.providerMayAddContent {
 		upper += maxProviderAddedTokens
 	}
 
-	if r, ok := e.ratios[p.class]; ok && now.Sub(r.updatedAt) <= learnedRatioTTL {
+	if r, ok := e.ratios[p.class]; ok && now.Sub(r.updatedAt) <= learnedTokenRatioTTL {
 		likely = int64(math.Ceil(float64(p.estimatedTokens) * r.value))
 
 		// The margin allows for text with shorter tokens than the observed prompts had.
@@ -169,12 +169,12 @@ func (e *Estimator) Observe(p Prompt, tokens int64, now time.Time) {
 
 	value := float64(tokens) / float64(p.estimatedTokens)
 	if old, ok := e.ratios[p.class]; ok && old.value > value {
-		value = old.value - (old.value-value)/ratioDecayDivisor
+		value = old.value - (old.value-value)/tokenRatioDecayDivisor
 	}
-	if len(e.ratios) >= maxEntries {
+	if len(e.ratios) >= maxEstimatorMapEntries {
 		clear(e.ratios)
 	}
-	e.ratios[p.class] = tokenRatio{value: value, updatedAt: now}
+	e.ratios[p.class] = reportedToEstimatedRatio{value: value, updatedAt: now}
 	e.storeLocked(p.hash, tokens)
 }
 
@@ -203,8 +203,8 @@ func (e *Estimator) lookupLocked(hash uint64) (tokens int64, ok bool) {
 }
 
 func (e *Estimator) storeLocked(hash uint64, tokens int64) {
-	if len(e.recentTokensByHash) >= maxEntries {
-		e.olderTokensByHash, e.recentTokensByHash = e.recentTokensByHash, make(map[uint64]int64, maxEntries)
+	if len(e.recentTokensByHash) >= maxEstimatorMapEntries {
+		e.olderTokensByHash, e.recentTokensByHash = e.recentTokensByHash, make(map[uint64]int64, maxEstimatorMapEntries)
 	}
 	e.recentTokensByHash[hash] = tokens
 }

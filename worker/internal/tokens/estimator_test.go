@@ -43,7 +43,7 @@ func TestUpperBoundOfPromptTokensAdaptsToCountsReportedByProvider(t *testing.T) 
 	wantBound("after many lower counts", text(250_500), 62_625, 80_000)
 
 	e.Observe(first, 1<<40, now) // an absurd token count, with which no limit would admit this prompt again
-	now = now.Add(learnedRatioTTL + 1)
+	now = now.Add(learnedTokenRatioTTL + 1)
 	wantBound("a wrong report expires", first, 62_500, 130_000)
 
 	stored := promptOf(100, scan.Summary{StoredObjectField: "conversation"})
@@ -63,10 +63,10 @@ func TestUpperBoundOfPromptTokensAdaptsToCountsReportedByProvider(t *testing.T) 
 
 func TestEstimatorMemoryIsBounded(t *testing.T) {
 	e := NewEstimator()
-	for i := range 3 * maxEntries {
-		e.Observe(Prompt{hash: uint64(i), class: promptClass{tokenCountBitLen: i}, estimatedTokens: 1}, 1, time.Now())
+	for i := range 3 * maxEstimatorMapEntries {
+		e.Observe(Prompt{hash: uint64(i), class: promptClass{tokenCountSizeClass: i}, estimatedTokens: 1}, 1, time.Now())
 	}
-	if len(e.recentTokensByHash) > maxEntries || len(e.olderTokensByHash) > maxEntries || len(e.ratios) > maxEntries {
+	if len(e.recentTokensByHash) > maxEstimatorMapEntries || len(e.olderTokensByHash) > maxEstimatorMapEntries || len(e.ratios) > maxEstimatorMapEntries {
 		t.Errorf("%d, %d and %d entries kept", len(e.recentTokensByHash), len(e.olderTokensByHash), len(e.ratios))
 	}
 }

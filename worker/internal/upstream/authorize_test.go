@@ -91,11 +91,11 @@ func TestAWSRequestsAreSignedForTheirServiceAndRegion(t *testing.T) {
 	}
 }
 
-// namedDialer is a fake egress broker. It maps the names that the worker may dial to network addresses, and denies
+// dialerByHostName is a fake egress broker. It maps the names that the worker may dial to network addresses, and denies
 // all other names.
-type namedDialer map[string]string
+type dialerByHostName map[string]string
 
-func (h namedDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
+func (h dialerByHostName) Dial(ctx context.Context, name string) (net.Conn, error) {
 	if h[name] == "" {
 		return nil, &control.BrokerError{Op: control.OpDial, Code: control.CodeDenied}
 	}
@@ -131,7 +131,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := &control.Provider{Name: "main", BaseURL: "http://api.example", Credentials: credentials}
-		pool := New(namedDialer{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, validLease{}, nil)
+		pool := New(dialerByHostName{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, validLease{}, nil)
 		defer pool.Close()
 		send := func() (string, error) {
 			resp, err := pool.Send(t.Context(), requestTo(p, testRequest()))
@@ -161,7 +161,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 		if got, err := send(); got != "Bearer t2" || err != nil {
 			t.Errorf("%s: while it is renewed: %q, %v", auth, got, err)
 		}
-		_, _, _ = source.flight.Do("", func() (any, error) { return nil, nil }) // waits for the token renewal
+		_, _, _ = source.tokenFetchGroup.Do("", func() (any, error) { return nil, nil }) // waits for the token renewal
 		if got, err := send(); got != "Bearer t3" || err != nil || exchanges.Load() != 3 {
 			t.Errorf("%s: renewed: %q, %v after %d exchanges", auth, got, err, exchanges.Load())
 		}
@@ -172,7 +172,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 			t.Errorf("%s: another key: %q, %v", auth, got, err)
 		}
 
-		delete(pool.dialer.(namedDialer), "main@0")
+		delete(pool.dialer.(dialerByHostName), "main@0")
 		source = pool.transports["main"].tokenSources[0]
 		last = *source.current.Load()
 		last.renewAt = time.Now()
@@ -188,7 +188,7 @@ func TestOAuthTokenIsCachedAndRenewedInBackground(t *testing.T) {
 }
 
 // No part of a hostile response from the token endpoint may reach the provider or an error message.
-func TestHostileTokenResponseIsNotQuotedInErrors(t *testing.T) {
+func TestMaliciousOAuthTokenResponseIsNotQuotedInErrors(t *testing.T) {
 	var providerCalls, redirectedCalls atomic.Int64
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { providerCalls.Add(1) }))
 	defer api.Close()
@@ -219,7 +219,7 @@ func TestHostileTokenResponseIsNotQuotedInErrors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		pool := New(namedDialer{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, validLease{}, nil)
+		pool := New(dialerByHostName{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, validLease{}, nil)
 		_, err = pool.Send(t.Context(), requestTo(&control.Provider{Name: "main", BaseURL: "http://api.example", Credentials: credentials}, testRequest()))
 		if !IsNotSent(err) || strings.Contains(err.Error(), "secret") || providerCalls.Load()+redirectedCalls.Load() > 0 {
 			t.Errorf("%s: %v; the provider was asked %d times, another host %d times", name, err, providerCalls.Load(), redirectedCalls.Load())

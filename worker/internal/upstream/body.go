@@ -19,9 +19,9 @@ type responseBody struct {
 	raw     io.ReadCloser
 	decoded io.Reader
 	abort   context.CancelCauseFunc // aborts the transfer and closes its connection
-	// detachFromCaller keeps the caller's context from aborting the transfer. It returns false if that is too late.
-	detachFromCaller func() bool
-	released         bool // Pool.Release is draining and will close the raw body
+	// detachFromCallerContext keeps the caller's context from aborting the transfer. It returns false if that is too late.
+	detachFromCallerContext func() bool
+	drainingInBackground    bool // Pool.Release is draining and will close the raw body
 }
 
 // Read implements io.Reader.
@@ -35,10 +35,10 @@ func (b *responseBody) Read(p []byte) (int, error) {
 
 // Close implements io.Closer. It closes the connection if the response has not ended.
 func (b *responseBody) Close() error {
-	if b.released {
+	if b.drainingInBackground {
 		return nil
 	}
-	b.detachFromCaller()
+	b.detachFromCallerContext()
 	b.abort(nil)
 	return b.raw.Close()
 }
@@ -48,8 +48,8 @@ func (b *responseBody) Close() error {
 // be reused; if that takes too long, the connection is closed. The caller must still close the body.
 func (pool *Pool) Release(resp *http.Response) {
 	body := resp.Body.(*responseBody)
-	body.released = body.detachFromCaller()
-	if !body.released {
+	body.drainingInBackground = body.detachFromCallerContext()
+	if !body.drainingInBackground {
 		return // the transfer is already being aborted
 	}
 

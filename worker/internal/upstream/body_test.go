@@ -96,7 +96,7 @@ func TestDoublyCompressedResponseIsDecodedUnlessZstdWindowIsTooLarge(t *testing.
 }
 
 // A malformed response may echo the credential that the provider has just received.
-func TestProtocolErrorsDoNotQuoteTheProvider(t *testing.T) {
+func TestHTTPProtocolErrorsDoNotContainTextSentByProvider(t *testing.T) {
 	for _, response := range []string{
 		"HTTP/1.1 200 OK\r\nsk-1\r\n\r\n",
 		"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nsk-1\r\n\r\n",

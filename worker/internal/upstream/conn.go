@@ -36,9 +36,9 @@ func (c *leasedConn) Write(b []byte) (int, error) {
 // requestConn is a connection as one request sees it. It remembers how much had been written before, to tell
 // whether any byte of this request was sent.
 type requestConn struct {
-	conn               *leasedConn
-	tlsConn            net.Conn // wraps conn; nil without TLS
-	bytesWrittenBefore int64    // the connection's bytesWritten when the request got it
+	conn                      *leasedConn
+	tlsConn                   net.Conn // wraps conn; nil without TLS
+	bytesWrittenBeforeRequest int64    // the connection's bytesWritten when the request got it
 }
 
 // newRequestConn records that a request starts on conn, which must come from a Pool's transport.
@@ -48,14 +48,14 @@ func newRequestConn(conn net.Conn) *requestConn {
 		use.tlsConn, conn = conn, wrapper.NetConn()
 	}
 	use.conn = conn.(*leasedConn)
-	use.bytesWrittenBefore = use.conn.bytesWritten.Load()
+	use.bytesWrittenBeforeRequest = use.conn.bytesWritten.Load()
 	return use
 }
 
-// wasBlockedByLease reports whether no byte of the request was written because the node's lease, its
+// wasUnsentBecauseLeaseExpired reports whether no byte of the request was written because the node's lease, its
 // permission to serve requests, was invalid.
-func (u *requestConn) wasBlockedByLease() bool {
-	return u.conn.leaseLost.Load() && u.conn.bytesWritten.Load() == u.bytesWrittenBefore
+func (u *requestConn) wasUnsentBecauseLeaseExpired() bool {
+	return u.conn.leaseLost.Load() && u.conn.bytesWritten.Load() == u.bytesWrittenBeforeRequest
 }
 
 // rootCause returns the reason why the request failed with the transport's error err. After a failed

@@ -34,13 +34,13 @@ func (l *expiringLease) Check() error {
 // leaseLosingDialer is a Dialer that makes the node's lease (its permission to serve requests) expire while it
 // connects.
 type leaseLosingDialer struct {
-	*fixedDialer
+	*fixedAddressDialer
 	lease *expiringLease
 }
 
 func (d leaseLosingDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	d.lease.lost.Store(true)
-	return d.fixedDialer.Dial(ctx, name)
+	return d.fixedAddressDialer.Dial(ctx, name)
 }
 
 func TestNothingIsSentIfNodeLeaseExpiresJustBeforeWriting(t *testing.T) {
@@ -73,7 +73,7 @@ func TestNothingIsSentIfNodeLeaseExpiresJustBeforeWriting(t *testing.T) {
 	}
 }
 
-func TestLeaseLostDuringUploadCountsAsNotSent(t *testing.T) {
+func TestRequestIsReportedAsNotSentIfNodeLeaseExpiresDuringUpload(t *testing.T) {
 	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })
 	l := &expiringLease{}
 	// The lease stays valid for the checks in Send and before the headers, but expires during the body.
@@ -87,7 +87,7 @@ func TestLeaseLostDuringUploadCountsAsNotSent(t *testing.T) {
 }
 
 func TestFailedWriteIsReportedAsRootCauseOfClosedConnectionButNotOfEOF(t *testing.T) {
-	lost, cut := &expiringLease{}, &brokenConn{}
+	lost, cut := &expiringLease{}, &writeFailingConn{}
 	lost.lost.Store(true)
 	cut.wroteOnce.Store(true)
 	for _, conn := range []*leasedConn{{lease: lost}, {lease: validLease{}, Conn: cut}} {

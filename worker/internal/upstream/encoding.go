@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// maxEncodings limits the nested content encodings of a response, because each needs memory.
-	maxEncodings = 3
+	// maxContentEncodings limits the nested content encodings of a response, because each needs memory.
+	maxContentEncodings = 3
 	// maxZstdWindow is the largest window in bytes that RFC 9659 requires HTTP clients to support.
 	maxZstdWindow = 8 << 20
 )
@@ -41,7 +41,7 @@ var decompressors = map[string]func(io.Reader) (io.Reader, error){
 // responses although they are asked not to.
 func decodeBody(header http.Header, body io.Reader) (io.Reader, error) {
 	encodings := strings.Split(strings.Join(header["Content-Encoding"], ","), ",")
-	if len(encodings) > maxEncodings {
+	if len(encodings) > maxContentEncodings {
 		return nil, errUnsupportedEncoding
 	}
 	for _, encoding := range slices.Backward(encodings) {

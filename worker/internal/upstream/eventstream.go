@@ -15,8 +15,8 @@ import (
 const (
 	// eventStreamType is the media type of Amazon's binary event streams.
 	eventStreamType = "application/vnd.amazon.eventstream"
-	// preludeSize is the size of the two lengths and the checksum that start a message.
-	preludeSize = 12
+	// eventStreamPreludeBytes is the size of the two lengths and the checksum that start a message.
+	eventStreamPreludeBytes = 12
 	// maxMessageBytes is the size of the largest message, as in Amazon's SDKs.
 	maxMessageBytes = 16 << 20
 )
@@ -46,7 +46,7 @@ func (r *eventStreamReader) Read(p []byte) (int, error) {
 // readMessage converts the next message into r.pending. It returns io.ErrUnexpectedEOF if the stream
 // ends within a message.
 func (r *eventStreamReader) readMessage() error {
-	prelude, err := r.source.Peek(preludeSize)
+	prelude, err := r.source.Peek(eventStreamPreludeBytes)
 	if len(prelude) == 0 {
 		return err
 	}

@@ -79,7 +79,7 @@ func lastMessageEnd(b []byte, cut int) (at int) {
 	return at
 }
 
-func TestCorruptMessagesFailWithoutLargeAllocations(t *testing.T) {
+func TestCorruptAmazonEventStreamMessagesFailWithoutLargeAllocations(t *testing.T) {
 	good := encodeMessage(`{"a":1}`, ":event-type", "x")
 	changed := func(i int) []byte {
 		b := bytes.Clone(good)

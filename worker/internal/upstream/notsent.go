@@ -62,7 +62,7 @@ func (p *sendProgress) classifyError(err error) error {
 	}
 
 	err = conn.rootCause(err)
-	if conn.wasBlockedByLease() || !p.upload.Load().complete.Load() || isWriteError(err) || isHandshakeAlert(err) {
+	if conn.wasUnsentBecauseLeaseExpired() || !p.upload.Load().complete.Load() || isWriteError(err) || isHandshakeAlert(err) {
 		return &NotSentError{redact(err)}
 	}
 	return redact(err)

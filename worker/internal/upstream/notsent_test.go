@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestMissingClientCertificateCountsAsNotSent(t *testing.T) {
+func TestRequestIsReportedAsNotSentIfTLSClientCertificateIsMissing(t *testing.T) {
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		served := false
 		up := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }))
@@ -26,7 +26,7 @@ func TestMissingClientCertificateCountsAsNotSent(t *testing.T) {
 		up.StartTLS()
 		roots := x509.NewCertPool()
 		roots.AddCert(up.Certificate())
-		pool := New(&fixedDialer{address: up.Listener.Addr().String()}, validLease{}, roots)
+		pool := New(&fixedAddressDialer{address: up.Listener.Addr().String()}, validLease{}, roots)
 		p := testProvider()
 		p.BaseURL = "https://example.com/v1"
 		for _, size := range []int{10, 1 << 20} {
@@ -40,20 +40,20 @@ func TestMissingClientCertificateCountsAsNotSent(t *testing.T) {
 	}
 }
 
-// brokenDialer returns connections on which every write after the first fails.
-type brokenDialer struct{ *fixedDialer }
+// writeFailingDialer returns connections on which every write after the first fails.
+type writeFailingDialer struct{ *fixedAddressDialer }
 
-func (d brokenDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
-	c, err := d.fixedDialer.Dial(ctx, name)
-	return &brokenConn{Conn: c}, err
+func (d writeFailingDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
+	c, err := d.fixedAddressDialer.Dial(ctx, name)
+	return &writeFailingConn{Conn: c}, err
 }
 
-type brokenConn struct {
+type writeFailingConn struct {
 	net.Conn
 	wroteOnce atomic.Bool
 }
 
-func (c *brokenConn) Write(b []byte) (int, error) {
+func (c *writeFailingConn) Write(b []byte) (int, error) {
 	if !c.wroteOnce.Swap(true) {
 		return c.Conn.Write(b)
 	}
@@ -62,8 +62,8 @@ func (c *brokenConn) Write(b []byte) (int, error) {
 
 // The transport reads a small body completely before it writes it, so a fully read body does not prove that
 // the request was sent.
-func TestFailedWriteCountsAsNotSent(t *testing.T) {
-	pool := New(brokenDialer{startProvider(t, func(http.ResponseWriter, *http.Request) {})}, validLease{}, nil)
+func TestRequestIsReportedAsNotSentIfWriteToConnectionFails(t *testing.T) {
+	pool := New(writeFailingDialer{startProvider(t, func(http.ResponseWriter, *http.Request) {})}, validLease{}, nil)
 	defer pool.Close()
 	if _, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !IsNotSent(err) {
 		t.Errorf("%v", err)
@@ -78,7 +78,7 @@ func TestOnlyTLSHandshakeAlertsProveThatRequestWasNotReceived(t *testing.T) {
 	}
 }
 
-func TestPartialUploadCountsAsNotSent(t *testing.T) {
+func TestRequestIsReportedAsNotSentIfBodyWasOnlyPartlyUploaded(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func TestPartialUploadCountsAsNotSent(t *testing.T) {
 			c.Close()
 		}
 	}()
-	pool := New(&fixedDialer{address: l.Addr().String()}, validLease{}, nil)
+	pool := New(&fixedAddressDialer{address: l.Addr().String()}, validLease{}, nil)
 	defer pool.Close()
 	r := &provider.Request{Path: "/x", Body: make([]byte, 32<<20)} // larger than the socket buffers
 	if _, err := pool.Send(t.Context(), requestTo(testProvider(), r)); !IsNotSent(err) {
@@ -118,7 +118,7 @@ func TestConnectTimeoutCoversDialAndHandshake(t *testing.T) {
 	defer mute.Close()
 	secure := testProvider()
 	secure.BaseURL = "https://example.com/v1"
-	for _, d := range []Dialer{hangingDialer{}, &fixedDialer{address: mute.Addr().String()}} {
+	for _, d := range []Dialer{hangingDialer{}, &fixedAddressDialer{address: mute.Addr().String()}} {
 		pool := New(d, validLease{}, nil)
 		start := time.Now()
 		_, err := pool.Send(t.Context(), Request{Provider: secure, Info: bearerAuth(), HTTP: testRequest(), ID: "id", ConnectTimeout: 20 * time.Millisecond})
@@ -156,7 +156,7 @@ func TestReplacedRootCertificatesApplyToNewConnections(t *testing.T) {
 	up := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer up.Close()
 	up.Config.ErrorLog = log.New(io.Discard, "", 0)
-	pool := New(&fixedDialer{address: up.Listener.Addr().String()}, validLease{}, nil)
+	pool := New(&fixedAddressDialer{address: up.Listener.Addr().String()}, validLease{}, nil)
 	defer pool.Close()
 	p, r := testProvider(), &provider.Request{Path: "/x", Body: []byte("{}")}
 	p.BaseURL = "https://example.com/v1"

@@ -28,10 +28,10 @@ const (
 // tokenSource exchanges a credential for OAuth access tokens and caches the latest token. It is safe
 // for concurrent use.
 type tokenSource struct {
-	credential control.Credential
-	transport  *http.Transport // connects to the token endpoint
-	flight     singleflight.Group
-	current    atomic.Pointer[cachedToken]
+	credential      control.Credential
+	transport       *http.Transport // connects to the token endpoint
+	tokenFetchGroup singleflight.Group
+	current         atomic.Pointer[cachedToken]
 }
 
 // cachedToken is an access token and the time at which its successor should be requested.
@@ -48,7 +48,7 @@ func (s *tokenSource) accessToken(ctx context.Context) (string, error) {
 		return cached.token.AccessToken, nil
 	}
 
-	renewed := s.flight.DoChan("", s.fetchToken)
+	renewed := s.tokenFetchGroup.DoChan("", s.fetchToken)
 	if cached != nil && cached.token.Valid() {
 		return cached.token.AccessToken, nil
 	}

@@ -40,7 +40,7 @@ func (pool *Pool) transportFor(p *control.Provider) (*transport, error) {
 	defer pool.mu.Unlock()
 
 	old := pool.transports[p.Name]
-	if old != nil && old.matches(p) {
+	if old != nil && old.isValidForProvider(p) {
 		if time.Since(old.reconnectedAt) > reconnectInterval {
 			old.reconnectedAt = time.Now()
 			old.http.CloseIdleConnections()
@@ -59,8 +59,8 @@ func (pool *Pool) transportFor(p *control.Provider) (*transport, error) {
 	return t, nil
 }
 
-// matches reports whether the transport's connections and tokens are valid for p.
-func (t *transport) matches(p *control.Provider) bool {
+// isValidForProvider reports whether the transport's connections and tokens are valid for p.
+func (t *transport) isValidForProvider(p *control.Provider) bool {
 	old := &t.provider
 	return old.BaseURL == p.BaseURL && old.CA == p.CA && old.ServerName == p.ServerName && slices.Equal(old.Credentials, p.Credentials)
 }

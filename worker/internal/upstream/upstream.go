@@ -131,7 +131,7 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, r Request)
 
 	// The transfer has a context of its own, so that Release can let it outlive ctx.
 	transferCtx, abort := context.WithCancelCause(context.WithoutCancel(ctx))
-	body := &responseBody{abort: abort, detachFromCaller: context.AfterFunc(ctx, func() { abort(context.Cause(ctx)) })}
+	body := &responseBody{abort: abort, detachFromCallerContext: context.AfterFunc(ctx, func() { abort(context.Cause(ctx)) })}
 
 	timeout := r.ConnectTimeout
 	connectTimer := time.AfterFunc(timeout, func() { abort(&control.BrokerError{Op: "connect", Code: control.CodeTimeout}) })
@@ -148,7 +148,7 @@ func (t *transport) roundTrip(ctx context.Context, req *http.Request, r Request)
 	resp, err := t.http.RoundTrip(req.WithContext(httptrace.WithClientTrace(transferCtx, trace)))
 	connectTimer.Stop()
 	if err != nil {
-		body.detachFromCaller()
+		body.detachFromCallerContext()
 		abort(nil)
 		return nil, fmt.Errorf("call provider %s: %w", r.Provider.Name, progress.classifyError(err))
 	}

@@ -22,15 +22,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// fixedDialer connects every provider to the same address and counts the dials.
-type fixedDialer struct {
+// fixedAddressDialer connects every provider to the same address and counts the dials.
+type fixedAddressDialer struct {
 	address      string
 	dials        atomic.Int64
 	err          error
 	lastProvider atomic.Value // name of the provider that was dialed last
 }
 
-func (d *fixedDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
+func (d *fixedAddressDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	d.dials.Add(1)
 	d.lastProvider.Store(name)
 	if d.err != nil {
@@ -39,11 +39,11 @@ func (d *fixedDialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", d.address)
 }
 
-func startProvider(t *testing.T, h http.HandlerFunc) *fixedDialer {
+func startProvider(t *testing.T, h http.HandlerFunc) *fixedAddressDialer {
 	t.Helper()
 	s := httptest.NewServer(h)
 	t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
-	return &fixedDialer{address: s.Listener.Addr().String()}
+	return &fixedAddressDialer{address: s.Listener.Addr().String()}
 }
 
 // validLease is a Lease that never expires.
@@ -176,7 +176,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 	}
 }
 
-func TestConnectionsAreReusedWhileProviderIsUnchanged(t *testing.T) {
+func TestConnectionsAreReusedWhileProviderConfigIsUnchanged(t *testing.T) {
 	d := startProvider(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
 	pool := New(d, validLease{}, nil)
 	defer pool.Close()
@@ -220,7 +220,7 @@ func TestErrorIsMarkedNotSentOnlyIfProviderCannotHaveReceivedRequest(t *testing.
 		}
 		<-r.Context().Done()
 	})
-	refused := &fixedDialer{err: syscall.ECONNREFUSED}
+	refused := &fixedAddressDialer{err: syscall.ECONNREFUSED}
 	plainServer := startProvider(t, func(http.ResponseWriter, *http.Request) {})
 	secure := testProvider()
 	secure.BaseURL = "https://provider.example/v1"
@@ -236,7 +236,7 @@ func TestErrorIsMarkedNotSentOnlyIfProviderCannotHaveReceivedRequest(t *testing.
 	cut.Path = "/cut"
 	for _, c := range []struct {
 		name string
-		d    *fixedDialer
+		d    *fixedAddressDialer
 		p    *control.Provider
 		r    *provider.Request
 		ctx  context.Context
@@ -267,7 +267,7 @@ func TestErrorIsMarkedNotSentOnlyIfProviderCannotHaveReceivedRequest(t *testing.
 
 func TestRequestToStoppedProviderIsReportedAsNotSent(t *testing.T) {
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	d := &fixedDialer{address: up.Listener.Addr().String()}
+	d := &fixedAddressDialer{address: up.Listener.Addr().String()}
 	pool := New(d, validLease{}, nil)
 	defer pool.Close()
 	for i := range 2 {
@@ -306,7 +306,7 @@ func TestTLSVerifiesRootsAndHostName(t *testing.T) {
 		{"unknown authority", x509.NewCertPool(), "example.com", false},
 		{"no roots at all", nil, "example.com", false},
 	} {
-		pool := New(&fixedDialer{address: up.Listener.Addr().String()}, validLease{}, c.roots)
+		pool := New(&fixedAddressDialer{address: up.Listener.Addr().String()}, validLease{}, c.roots)
 		p := testProvider()
 		p.BaseURL = "https://" + c.host + "/v1"
 		resp, err := pool.Send(t.Context(), requestTo(p, testRequest()))
@@ -323,7 +323,7 @@ func TestTLSVerifiesRootsAndHostName(t *testing.T) {
 		}
 		pool.Close()
 	}
-	if pool := New(&fixedDialer{}, validLease{}, nil); pool.rootCAs == nil {
+	if pool := New(&fixedAddressDialer{}, validLease{}, nil); pool.rootCAs == nil {
 		t.Error("nil roots would select the host's roots")
 	}
 }
@@ -331,7 +331,7 @@ func TestTLSVerifiesRootsAndHostName(t *testing.T) {
 var errDial = errors.New("dial")
 
 func TestSendWrapsTheDialError(t *testing.T) {
-	pool := New(&fixedDialer{err: errDial}, validLease{}, nil)
+	pool := New(&fixedAddressDialer{err: errDial}, validLease{}, nil)
 	defer pool.Close()
 	if _, err := pool.Send(t.Context(), requestTo(testProvider(), testRequest())); !errors.Is(err, errDial) || !strings.Contains(err.Error(), "main") {
 		t.Errorf("%v", err)
@@ -340,7 +340,7 @@ func TestSendWrapsTheDialError(t *testing.T) {
 
 // Removing any one of the provider's CA, server name and client certificate must make the TLS handshake fail
 // before anything is sent.
-func TestProviderUsesItsOwnCANameAndClientCertificate(t *testing.T) {
+func TestTLSUsesCAServerNameAndClientCertificateConfiguredForProvider(t *testing.T) {
 	asked := atomic.Int64{}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { asked.Add(1); io.WriteString(w, "ok") }))
 	s.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
@@ -359,7 +359,7 @@ func TestProviderUsesItsOwnCANameAndClientCertificate(t *testing.T) {
 	}
 	// httptest's certificate is valid for this name
 	whole := control.Provider{Name: "main", BaseURL: "https://10.0.0.1/v1", CA: ca, ServerName: "example.com", Credentials: client}
-	pool := New(&fixedDialer{address: s.Listener.Addr().String()}, validLease{}, nil)
+	pool := New(&fixedAddressDialer{address: s.Listener.Addr().String()}, validLease{}, nil)
 	defer pool.Close()
 	send := func(p control.Provider) error {
 		r, err := pool.Send(t.Context(), requestTo(&p, testRequest()))
