@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-//go:generate go test -run TestCodeConstantsMatchTable -update .
+//go:generate go test -run TestGeneratedErrorCodeConstantsMatchErrorCodeTable -update .
 
 // Code is a machine-readable error code in snake_case. The meaning of a code never changes.
 type Code string

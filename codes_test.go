@@ -16,7 +16,7 @@ import (
 var update = flag.Bool("update", false, "rewrite codes_gen.go")
 
 // Code.Kind and Code.Message use binary search, so the table must be sorted.
-func TestCodeTableIsSortedAndComplete(t *testing.T) {
+func TestErrorCodeTableIsSortedAndComplete(t *testing.T) {
 	snakeCase := regexp.MustCompile(`^[a-z][a-z0-9_]+$`)
 	var previous bulkhead.Code
 	for _, spec := range bulkhead.Codes() {
@@ -39,7 +39,7 @@ func TestUnknownErrorCodeCountsAsInternalError(t *testing.T) {
 	}
 }
 
-func TestCodeConstantsMatchTable(t *testing.T) {
+func TestGeneratedErrorCodeConstantsMatchErrorCodeTable(t *testing.T) {
 	var source bytes.Buffer
 	source.WriteString("// Code generated from the table in codes.go by \"go generate\"; DO NOT EDIT.\n\npackage bulkhead\n\n")
 	source.WriteString("// The error codes. Code.Message describes each of them.\nconst (\n")

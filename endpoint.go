@@ -74,8 +74,8 @@ type EndpointSpec struct {
 	Unit Class
 }
 
-// maxPathIDLength is the maximum length in bytes of a resource ID in a path.
-const maxPathIDLength = 512
+// maxResourceIDLengthInPath is the maximum length in bytes of a resource ID in a path.
+const maxResourceIDLengthInPath = 512
 
 // azureDeploymentsPrefix starts the paths that Azure clients use, such as
 // deployments/MODEL/chat/completions.
@@ -110,7 +110,7 @@ func (e *EndpointSpec) MatchPath(path string) (id string, at int) {
 
 	rest, hasPrefix := strings.CutPrefix(path, before)
 	id, hasSuffix := strings.CutSuffix(rest, after)
-	if !hasID || !hasPrefix || !hasSuffix || id == "" || len(id) > maxPathIDLength {
+	if !hasID || !hasPrefix || !hasSuffix || id == "" || len(id) > maxResourceIDLengthInPath {
 		return "", -1
 	}
 	return id, len(before)

@@ -35,15 +35,15 @@ const (
 	UpgradeRequired              // 426
 )
 
-// kindSpec says how errors of one Kind are reported.
-type kindSpec struct {
+// errorKindSpec says how errors of one Kind are reported.
+type errorKindSpec struct {
 	status        int    // HTTP status
 	openAIType    string // error.type in OpenAI's API
 	anthropicType string // error.type in Anthropic's API
 }
 
 // errorKindSpecs is the read-only table of all error kinds.
-var errorKindSpecs = [...]kindSpec{
+var errorKindSpecs = [...]errorKindSpec{
 	Internal:         {http.StatusInternalServerError, "server_error", "api_error"},
 	InvalidRequest:   {http.StatusBadRequest, "invalid_request_error", "invalid_request_error"},
 	Unauthenticated:  {http.StatusUnauthorized, "authentication_error", "authentication_error"},
@@ -65,7 +65,7 @@ var errorKindSpecs = [...]kindSpec{
 }
 
 // spec returns the table row of k. An unknown kind, which a plugin could send, counts as Internal.
-func (k Kind) spec() kindSpec {
+func (k Kind) spec() errorKindSpec {
 	if int(k) >= len(errorKindSpecs) {
 		return errorKindSpecs[Internal]
 	}

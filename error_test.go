@@ -12,7 +12,7 @@ import (
 )
 
 // The underlying cause is for the operator's log and must not appear in either API format.
-func TestErrorBodyNeverContainsCause(t *testing.T) {
+func TestErrorResponseNeverRevealsUnderlyingInternalError(t *testing.T) {
 	e := (&bulkhead.Error{Kind: bulkhead.Upstream, Code: "upstream_failed", Message: "The provider failed."}).WithCause(errors.New("secret 10.0.0.7"))
 	for _, shape := range []bulkhead.APIFormat{bulkhead.OpenAI, bulkhead.Anthropic} {
 		if body := string(e.Body(shape, "req_1")); strings.Contains(body, "secret") {
@@ -25,7 +25,7 @@ func TestErrorBodyNeverContainsCause(t *testing.T) {
 }
 
 // OpenAI's SDKs fail to parse an error body that lacks one of the standard JSON keys.
-func TestOpenAIErrorBodyHasAllKeys(t *testing.T) {
+func TestOpenAIErrorBodyHasEveryJSONKeyThatSDKsRequire(t *testing.T) {
 	var got struct{ Error map[string]any }
 	if err := json.Unmarshal((&bulkhead.Error{Kind: bulkhead.InvalidRequest, Message: "x"}).Body(bulkhead.OpenAI, "req_1"), &got); err != nil {
 		t.Fatal(err)

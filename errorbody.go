@@ -21,12 +21,12 @@ const responsesAPIOverloadedCode Code = "server_is_overloaded"
 
 // OpenAIErrorDetail is the "error" object of an error response in OpenAI's API.
 type OpenAIErrorDetail struct {
-	Message   string       `json:"message"`
-	Type      string       `json:"type"`
-	Param     *string      `json:"param"`
-	Code      *Code        `json:"code"`
-	RequestID RequestID    `json:"request_id,omitempty"`
-	Details   *gatewayCode `json:"details,omitempty"`
+	Message   string                  `json:"message"`
+	Type      string                  `json:"type"`
+	Param     *string                 `json:"param"`
+	Code      *Code                   `json:"code"`
+	RequestID RequestID               `json:"request_id,omitempty"`
+	Details   *bulkheadErrorCodeField `json:"details,omitempty"`
 }
 
 // openAIErrorBody is an error response in OpenAI's API.
@@ -43,21 +43,21 @@ type anthropicErrorBody struct {
 
 // anthropicErrorDetail is the "error" object of an anthropicErrorBody.
 type anthropicErrorDetail struct {
-	Type    string       `json:"type"`
-	Message string       `json:"message"`
-	Details *gatewayCode `json:"details,omitempty"`
+	Type    string                  `json:"type"`
+	Message string                  `json:"message"`
+	Details *bulkheadErrorCodeField `json:"details,omitempty"`
 }
 
-// gatewayCode carries Bulkhead's error code where the API has no code field, or where that field
+// bulkheadErrorCodeField carries Bulkhead's error code where the API has no code field, or where that field
 // must hold a code that the API defines.
-type gatewayCode struct {
+type bulkheadErrorCodeField struct {
 	ErrorCode Code `json:"error_code"`
 }
 
 // Body returns the JSON response body for e in the given format, without a trailing newline.
 func (e *Error) Body(format APIFormat, id RequestID) []byte {
 	if format == Anthropic {
-		detail := anthropicErrorDetail{Type: e.Kind.spec().anthropicType, Message: e.Message, Details: &gatewayCode{e.Code}}
+		detail := anthropicErrorDetail{Type: e.Kind.spec().anthropicType, Message: e.Message, Details: &bulkheadErrorCodeField{e.Code}}
 		return mustMarshal(anthropicErrorBody{Type: "error", Error: detail, RequestID: id})
 	}
 
@@ -65,7 +65,7 @@ func (e *Error) Body(format APIFormat, id RequestID) []byte {
 	if format == OpenAIResponses && e.Kind == UpstreamRefused {
 		// The Codex CLI retries a 5xx response 30 times unless it has this error code.
 		detail.Code = new(responsesAPIOverloadedCode)
-		detail.Details = &gatewayCode{e.Code}
+		detail.Details = &bulkheadErrorCodeField{e.Code}
 	}
 	return mustMarshal(openAIErrorBody{detail})
 }

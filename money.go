@@ -18,7 +18,7 @@ import (
 type Money int64
 
 const (
-	picoDigits           = 12                // number of decimal places of Money
+	moneyDecimalPlaces   = 12                // number of decimal places of Money
 	picosPerCurrencyUnit = 1_000_000_000_000 // pico-units per currency unit
 )
 
@@ -173,7 +173,7 @@ func ParseTotal(s string) (Total, error) {
 		return TotalOf(m), nil
 	}
 	bad := func() (Total, error) {
-		return Total{}, fmt.Errorf("amount %q: want a decimal with at most %d digits after the point", s, picoDigits)
+		return Total{}, fmt.Errorf("amount %q: want a decimal with at most %d digits after the point", s, moneyDecimalPlaces)
 	}
 	if len(s) == 0 || len(s) > 64 || strings.ContainsAny(s, "/_xXpPoObB") {
 		return bad()
@@ -185,7 +185,7 @@ func ParseTotal(s string) (Total, error) {
 	if !ok {
 		return bad()
 	}
-	r.Mul(r, new(big.Rat).SetInt(pow10(picoDigits)))
+	r.Mul(r, new(big.Rat).SetInt(pow10(moneyDecimalPlaces)))
 	if !r.IsInt() {
 		return bad()
 	}
@@ -201,7 +201,7 @@ func ParseTotal(s string) (Total, error) {
 func parseSimpleDecimal(s string) (Money, bool) {
 	whole, frac, _ := strings.Cut(s, ".")
 	endsWithPoint := len(frac) == 0 && len(s) > len(whole)
-	if len(whole) == 0 || len(whole) > 6 || len(frac) > picoDigits || endsWithPoint {
+	if len(whole) == 0 || len(whole) > 6 || len(frac) > moneyDecimalPlaces || endsWithPoint {
 		return 0, false
 	}
 	n := int64(0)
@@ -213,7 +213,7 @@ func parseSimpleDecimal(s string) (Money, bool) {
 			n = n*10 + int64(part[i]-'0')
 		}
 	}
-	for range picoDigits - len(frac) {
+	for range moneyDecimalPlaces - len(frac) {
 		n *= 10
 	}
 	return Money(n), true
@@ -224,7 +224,7 @@ func (t Total) String() string {
 	if m := Money(t.lo); TotalOf(m) == t {
 		return m.String()
 	}
-	q, r := new(big.Int).QuoRem(new(big.Int).Abs(t.bigInt()), pow10(picoDigits), new(big.Int))
+	q, r := new(big.Int).QuoRem(new(big.Int).Abs(t.bigInt()), pow10(moneyDecimalPlaces), new(big.Int))
 	frac := fmt.Sprintf("%012d", r)
 	frac = frac[:2] + strings.TrimRight(frac[2:], "0")
 	sign := ""

@@ -71,7 +71,7 @@ func TestMoneyArithmeticSaturatesInsteadOfOverflowing(t *testing.T) {
 	}
 }
 
-func TestTotalMatchesBigIntAndSaturates(t *testing.T) {
+func TestMoneyTotalArithmeticMatchesBigIntAndSaturatesOnOverflow(t *testing.T) {
 	most := new(big.Int).Sub(new(big.Int).Lsh(big.NewInt(1), 127), big.NewInt(1))
 	least := new(big.Int).Not(most)
 	draw := func(t *rapid.T, name string) (bulkhead.Total, *big.Int) {
@@ -118,7 +118,7 @@ func TestTotalMatchesBigIntAndSaturates(t *testing.T) {
 	}
 }
 
-func TestInvalidNamesAreRejected(t *testing.T) {
+func TestInvalidObjectAndModelNamesAreRejected(t *testing.T) {
 	for name, want := range map[string]bool{
 		"acme": true, "a": true, "a-1": true, "": false, "-a": false, "a-": false, "A": false, "a_b": false,
 		"..": false, "аcme": false, "a\u200b": false, "a/b": false,

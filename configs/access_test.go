@@ -46,7 +46,7 @@ func TestOmittedSingleSignOnSettingsGetDefaults(t *testing.T) {
 }
 
 // An omitted value must never match every user, and each error must name its field.
-func TestInvalidAccessSettingsAreRejected(t *testing.T) {
+func TestInvalidSingleSignOnSettingsAreRejected(t *testing.T) {
 	const path = "access.issuers[0]"
 	for _, tt := range []struct{ name, old, new, want string }{
 		{"no issuer", "issuer: https://login.bank.example", "issuer: \"\"", path + ".issuer: is missing"},

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// maxAddrBytes is the maximum length of an advertised address in bytes.
-const maxAddrBytes = 300
+// maxAdvertisedAddressBytes is the maximum length of an advertised address in bytes.
+const maxAdvertisedAddressBytes = 300
 
 // CheckAdvertise returns an error if c has no address that other nodes could dial.
 func (c Cluster) CheckAdvertise() error {
@@ -38,8 +38,8 @@ func (v *validator) checkLabelsAndCapacity(n Node) {
 		v.add("node.labels", err.Error())
 	}
 	v.checkSize("node.capacity.memory", n.Capacity.Memory, 0, 1<<50)
-	if n.Capacity.CPU < 0 || n.Capacity.CPU > maxCores {
-		v.add("node.capacity.cpu", fmt.Sprintf("must be between 0 and %s cores", maxCores))
+	if n.Capacity.CPU < 0 || n.Capacity.CPU > maxMillicores {
+		v.add("node.capacity.cpu", fmt.Sprintf("must be between 0 and %s cores", maxMillicores))
 	}
 }
 
@@ -48,7 +48,7 @@ func checkDialable(addr string) error {
 	host, port, addrErr := net.SplitHostPort(addr)
 	n, portErr := strconv.ParseUint(port, 10, 16)
 	switch {
-	case addrErr != nil || portErr != nil || len(addr) > maxAddrBytes || strings.ContainsFunc(addr, isUnprintable):
+	case addrErr != nil || portErr != nil || len(addr) > maxAdvertisedAddressBytes || strings.ContainsFunc(addr, isUnprintable):
 		return fmt.Errorf("%.80q is not an address such as node-1.bank.example:8082", addr)
 	case host == "" || net.ParseIP(host).IsUnspecified():
 		return errors.New("has no specific host: use an address at which the other nodes can reach this node")

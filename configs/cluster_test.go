@@ -9,7 +9,7 @@ import (
 )
 
 // The three sample files must agree on the cluster's settings and differ in the node's identity.
-func TestThreeNodeSamplesFormOneCluster(t *testing.T) {
+func TestSampleConfigsOfThreeNodesShareClusterSettingsAndHaveDistinctIdentities(t *testing.T) {
 	var nodes []Server
 	for _, name := range []string{"n1", "n2", "n3"} {
 		s, err := Load("cluster/" + name + ".yaml")

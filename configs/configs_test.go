@@ -16,7 +16,7 @@ import (
 )
 
 // The sample files serve as documentation, so they must stay valid.
-func TestSampleFilesAreValid(t *testing.T) {
+func TestSampleConfigAndManifestFilesAreValid(t *testing.T) {
 	var names []string
 	err := fs.WalkDir(os.DirFS("."), ".", func(path string, d fs.DirEntry, err error) error {
 		// The files in these directories are not manifests or node configurations.
@@ -67,7 +67,7 @@ func TestSampleFilesAreValid(t *testing.T) {
 	}
 }
 
-func TestDecodeAppliesDefaults(t *testing.T) {
+func TestOmittedNodeSettingsGetDefaults(t *testing.T) {
 	s, err := Decode("s.yaml", strings.NewReader(`
 node_id: n1
 data_dir: /srv/bulkhead
@@ -156,7 +156,7 @@ func TestLoadErrorNamesMissingFile(t *testing.T) {
 	}
 }
 
-func TestDefaultsNeedOnlyNodeIDAndTLS(t *testing.T) {
+func TestDefaultConfigIsValidOnceNodeIDAndTLSAreSet(t *testing.T) {
 	s := Defaults()
 	if s.Validate() == nil {
 		t.Error("the defaults are valid although keys would be sent unencrypted")
@@ -167,7 +167,7 @@ func TestDefaultsNeedOnlyNodeIDAndTLS(t *testing.T) {
 	}
 }
 
-func TestSizeTextRoundTrips(t *testing.T) {
+func TestByteSizeRoundTripsThroughText(t *testing.T) {
 	for text, want := range map[string]Size{"0": 0, "1": 1, "64KiB": 64 << 10, "1536MiB": 1536 << 20, "2TiB": 2 << 40} {
 		var s Size
 		if err := s.UnmarshalText([]byte(text)); err != nil || s != want || s.String() != text {

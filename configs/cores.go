@@ -10,7 +10,7 @@ import (
 // "8", "7.5" or "0.25".
 type Cores int64
 
-const maxCores Cores = 100_000_000
+const maxMillicores Cores = 100_000_000
 
 // UnmarshalText parses a number of cores with at most three decimal places.
 func (c *Cores) UnmarshalText(b []byte) error {

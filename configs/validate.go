@@ -22,7 +22,7 @@ type validator struct{ problems []problem }
 // problems validates s and returns all problems found.
 func (s Server) problems() []problem {
 	v := new(validator)
-	v.checkIdentityAndFiles(s)
+	v.checkNodeIdentityAndFilePaths(s)
 	v.checkListeners(s)
 	v.checkAccess(s.Access)
 	v.checkCluster(s.Cluster)
@@ -32,7 +32,7 @@ func (s Server) problems() []problem {
 	v.checkWorker(s.Worker)
 	v.checkGateway(s.Gateway)
 	v.checkNetwork(s)
-	v.checkJournal(s.Journal)
+	v.checkJournalDiskLimits(s.Journal)
 	v.checkTelemetry(s.Telemetry)
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, s.Log.Level) {
 		v.add("log.level", fmt.Sprintf("%.40q is not a log level; use debug, info, warn or error", s.Log.Level))
@@ -44,7 +44,7 @@ func (v *validator) add(field, reason string) {
 	v.problems = append(v.problems, problem{field, reason})
 }
 
-func (v *validator) checkIdentityAndFiles(s Server) {
+func (v *validator) checkNodeIdentityAndFilePaths(s Server) {
 	v.checkName("node_id", s.NodeID)
 	v.checkName("cluster.name", s.Cluster.Name)
 	if !filepath.IsAbs(s.DataDir) || filepath.Clean(s.DataDir) == "/" {
@@ -165,7 +165,7 @@ func isOrigin(s string) bool {
 	return (u.Scheme == "https" && u.Port() != "443") || (u.Scheme == "http" && u.Port() != "80")
 }
 
-func (v *validator) checkJournal(j Journal) {
+func (v *validator) checkJournalDiskLimits(j Journal) {
 	v.checkSize("journal.segment", j.Segment, 64<<10, 1<<30)
 	v.checkSize("journal.quota", j.Quota, 1<<20, 1<<50)
 	v.checkSize("journal.min_free", j.MinFree, 0, 1<<50)

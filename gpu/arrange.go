@@ -6,34 +6,34 @@ import (
 )
 
 // placementSearch finds GPU positions for several requested slices (tenants' shares of a GPU) at once,
-// while moving at most moveLimit existing slices.
+// while moving at most maxSliceMoves existing slices.
 //
 // It is a dynamic program over the GPUs. Slices of the same kind are interchangeable, so a state is
 // only the number of slices of each kind that still need a placement. After each GPU, the search
 // keeps for every state the partial plan that reaches it with the fewest moves.
 type placementSearch struct {
-	moveLimit        int
-	exclusiveTenants map[string]bool // tenants with an exclusive slice; the slices of all other tenants are interchangeable
-	sliceKinds       []Request       // one request for each group of interchangeable slices
-	countByKind      []int           // number of requested GPU slices for each element of sliceKinds
+	maxSliceMoves              int
+	tenantsNeedingExclusiveGPU map[string]bool // tenants with an exclusive slice; the slices of all other tenants are interchangeable
+	sliceKinds                 []Request       // one request for each group of interchangeable slices
+	requestedSliceCountByKind  []int           // number of requested GPU slices for each element of sliceKinds
 }
 
 // partialPlan is one step in the search for GPU positions, which visits a node's GPUs in order. It holds
 // the slices (shares of a GPU) to add to and move off one GPU, and links to the step for the previous GPU.
 type partialPlan struct {
-	// unplacedByKind is the number of slices of each kind that still need a placement. A negative number
+	// unplacedSliceCountByKind is the number of slices of each kind that still need a placement. A negative number
 	// counts positions that are reserved for existing slices that will move here from GPUs not yet visited.
-	unplacedByKind []int
+	unplacedSliceCountByKind []int
 
-	slicesMovedAway []Allocation // slices that move off this GPU
-	newPlacements   []slot       // placements that are created on this GPU
-	totalMoves      int          // number of moved slices on this GPU and all before it
+	slicesMovedAway []Allocation        // slices that move off this GPU
+	newPlacements   []reservedPlacement // placements that are created on this GPU
+	totalMoves      int                 // number of moved slices on this GPU and all before it
 	previous        *partialPlan
 }
 
-// slot is a position on a GPU that a plan reserves for any slice of one kind (size and exclusivity).
+// reservedPlacement is a position on a GPU that a plan reserves for any slice of one kind (size and exclusivity).
 // kindIndex is an index into placementSearch.sliceKinds.
-type slot struct {
+type reservedPlacement struct {
 	kindIndex int
 	placement SlicePlacement
 }
@@ -43,27 +43,27 @@ type slot struct {
 func (n *node) placeAllWithMoveLimit(wants []Request, limit int) (Arrangement, bool) {
 	all := slices.Clone(wants)
 	for _, c := range n.gpus {
-		for _, t := range c.claimedAllocations() {
+		for _, t := range c.tenantAllocations() {
 			all = append(all, t.asRequest())
 		}
 	}
 	if !n.hasHostResources(wants...) {
 		return Arrangement{}, false
 	}
-	s := &placementSearch{moveLimit: limit, exclusiveTenants: map[string]bool{}}
+	s := &placementSearch{maxSliceMoves: limit, tenantsNeedingExclusiveGPU: map[string]bool{}}
 	s.collectSliceKinds(all)
-	s.countByKind = make([]int, len(s.sliceKinds))
+	s.requestedSliceCountByKind = make([]int, len(s.sliceKinds))
 	for _, w := range wants {
 		if w.needsGPU() {
-			s.countByKind[s.kindIndex(w)]++
+			s.requestedSliceCountByKind[s.kindIndex(w)]++
 		}
 	}
-	plans := []*partialPlan{{unplacedByKind: s.countByKind}}
+	plans := []*partialPlan{{unplacedSliceCountByKind: s.requestedSliceCountByKind}}
 	for _, c := range n.gpus {
 		plans = s.extendPlans(plans, s.possibleChangesOnGPU(c))
 	}
 	for _, w := range plans {
-		if !slices.ContainsFunc(w.unplacedByKind, func(n int) bool { return n != 0 }) {
+		if !slices.ContainsFunc(w.unplacedSliceCountByKind, func(n int) bool { return n != 0 }) {
 			return s.buildArrangement(w, wants), true
 		}
 	}
@@ -74,7 +74,7 @@ func (n *node) placeAllWithMoveLimit(wants []Request, limit int) (Arrangement, b
 // interchangeable, and stores those in s.sliceKinds. It also notes which tenants need a GPU to themselves.
 func (s *placementSearch) collectSliceKinds(all []Request) {
 	for _, w := range all {
-		s.exclusiveTenants[w.Tenant] = s.exclusiveTenants[w.Tenant] || w.Exclusive
+		s.tenantsNeedingExclusiveGPU[w.Tenant] = s.tenantsNeedingExclusiveGPU[w.Tenant] || w.Exclusive
 	}
 	for _, w := range all {
 		if w.needsGPU() && s.kindIndex(w) < 0 {
@@ -86,7 +86,7 @@ func (s *placementSearch) collectSliceKinds(all []Request) {
 // sliceKindOf returns w without the fields that do not affect its placement on a GPU.
 func (s *placementSearch) sliceKindOf(w Request) Request {
 	w.Claim, w.Resources = "", Resources{}
-	if !s.exclusiveTenants[w.Tenant] {
+	if !s.tenantsNeedingExclusiveGPU[w.Tenant] {
 		w.Tenant = ""
 	}
 	return w
@@ -101,25 +101,25 @@ func (s *placementSearch) kindIndex(w Request) int {
 // possibleChangesOnGPU returns the possible changes on one GPU. In each of them some existing slices move
 // away, and then some new placements are created.
 func (s *placementSearch) possibleChangesOnGPU(c gpuState) []*partialPlan {
-	start := partialPlan{unplacedByKind: make([]int, len(s.sliceKinds))}
+	start := partialPlan{unplacedSliceCountByKind: make([]int, len(s.sliceKinds))}
 	if c.Fault != "" {
 		return []*partialPlan{&start}
 	}
-	all := planSet{indexByState: map[string]int{}}
-	var slots []slot
+	all := planSet{planIndexByUnplacedCounts: map[string]int{}}
+	var slots []reservedPlacement
 	for k, w := range s.sliceKinds {
 		for _, p := range c.placementsFor(w) {
-			slots = append(slots, slot{k, p})
+			slots = append(slots, reservedPlacement{k, p})
 		}
 	}
 
 	// fill records the plan w, and recursively every plan that adds more of the slots in rest to it.
-	var fill func(c gpuState, rest []slot, w partialPlan)
-	fill = func(c gpuState, rest []slot, w partialPlan) {
+	var fill func(c gpuState, rest []reservedPlacement, w partialPlan)
+	fill = func(c gpuState, rest []reservedPlacement, w partialPlan) {
 		all.add(&w)
 		for i, sp := range rest {
 			next, want := w.withUnplacedSlicesAdded(sp.kindIndex, -1), &s.sliceKinds[sp.kindIndex]
-			if next.totalMoves+countUnrequestedPlacements(next.unplacedByKind, s.countByKind) <= s.moveLimit &&
+			if next.totalMoves+countPlacementsReservedForMovingSlices(next.unplacedSliceCountByKind, s.requestedSliceCountByKind) <= s.maxSliceMoves &&
 				c.fits(want, &sp.placement) {
 				next.newPlacements = append(slices.Clip(w.newPlacements), sp)
 				fill(c.withAllocation(want.allocationAt(sp.placement)), rest[i+1:], next)
@@ -136,7 +136,7 @@ func (s *placementSearch) possibleChangesOnGPU(c gpuState) []*partialPlan {
 			return
 		}
 		leave(c.withAllocation(rest[0]), rest[1:], w)
-		if w.totalMoves < s.moveLimit {
+		if w.totalMoves < s.maxSliceMoves {
 			next := w.withUnplacedSlicesAdded(s.kindIndex(rest[0].asRequest()), 1)
 			next.slicesMovedAway = append(slices.Clip(w.slicesMovedAway), rest[0])
 			next.totalMoves++
@@ -144,7 +144,7 @@ func (s *placementSearch) possibleChangesOnGPU(c gpuState) []*partialPlan {
 		}
 	}
 
-	claimed := c.claimedAllocations()
+	claimed := c.tenantAllocations()
 	others := slices.DeleteFunc(slices.Clone(c.allocations), func(t Allocation) bool { return t.Claim != "" })
 	leave(gpuState{Device: c.Device, allocations: others}, claimed, start)
 	return all.plans
@@ -153,14 +153,14 @@ func (s *placementSearch) possibleChangesOnGPU(c gpuState) []*partialPlan {
 // withUnplacedSlicesAdded returns a copy of w in which the number of slices of the given kind that still need a
 // position is increased by more, which may be negative.
 func (w partialPlan) withUnplacedSlicesAdded(kind, more int) partialPlan {
-	w.unplacedByKind = slices.Clone(w.unplacedByKind)
-	w.unplacedByKind[kind] += more
+	w.unplacedSliceCountByKind = slices.Clone(w.unplacedSliceCountByKind)
+	w.unplacedSliceCountByKind[kind] += more
 	return w
 }
 
-// countUnrequestedPlacements returns how many more GPU positions a plan has reserved than there are requested slices.
+// countPlacementsReservedForMovingSlices returns how many more GPU positions a plan has reserved than there are requested slices.
 // Each extra position is meant for an existing slice that must move there from another GPU.
-func countUnrequestedPlacements(open, wants []int) (n int) {
+func countPlacementsReservedForMovingSlices(open, wants []int) (n int) {
 	for k := range open {
 		n += max(0, -open[k]-wants[k])
 	}
@@ -171,20 +171,20 @@ func countUnrequestedPlacements(open, wants []int) (n int) {
 // with each possible change (steps) on the next GPU and returns, for each distinct set of
 // still unplaced slices, the combination with the fewest moves.
 func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPlan {
-	next, none := planSet{indexByState: map[string]int{}}, make([]int, len(s.sliceKinds))
+	next, none := planSet{planIndexByUnplacedCounts: map[string]int{}}, make([]int, len(s.sliceKinds))
 	for _, w := range plans {
 		for _, st := range steps {
-			open := slices.Clone(w.unplacedByKind)
-			for k, n := range st.unplacedByKind {
+			open := slices.Clone(w.unplacedSliceCountByKind)
+			for k, n := range st.unplacedSliceCountByKind {
 				open[k] += n
 			}
-			if moves := w.totalMoves + st.totalMoves; moves+countUnrequestedPlacements(open, none) <= s.moveLimit {
+			if moves := w.totalMoves + st.totalMoves; moves+countPlacementsReservedForMovingSlices(open, none) <= s.maxSliceMoves {
 				next.add(&partialPlan{
-					unplacedByKind:  open,
-					slicesMovedAway: st.slicesMovedAway,
-					newPlacements:   st.newPlacements,
-					totalMoves:      moves,
-					previous:        w,
+					unplacedSliceCountByKind: open,
+					slicesMovedAway:          st.slicesMovedAway,
+					newPlacements:            st.newPlacements,
+					totalMoves:               moves,
+					previous:                 w,
 				})
 			}
 		}
@@ -195,21 +195,21 @@ func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPla
 // planSet holds partial plans in order of first insertion. Of the plans that leave the same slices
 // unplaced (the same state), it keeps only the one that moves the fewest existing slices.
 type planSet struct {
-	plans        []*partialPlan
-	indexByState map[string]int // index into plans, keyed by a plan's encoded counts of unplaced slices
+	plans                     []*partialPlan
+	planIndexByUnplacedCounts map[string]int // index into plans, keyed by a plan's encoded counts of unplaced slices
 }
 
 // add inserts the plan w, unless the set has one that is at least as good: a plan that leaves the same GPU
 // slices without a position and relocates no more existing slices than w.
 func (t *planSet) add(w *partialPlan) {
 	var key []byte
-	for _, n := range w.unplacedByKind {
+	for _, n := range w.unplacedSliceCountByKind {
 		key = binary.AppendVarint(key, int64(n))
 	}
-	i, ok := t.indexByState[string(key)]
+	i, ok := t.planIndexByUnplacedCounts[string(key)]
 	switch {
 	case !ok:
-		t.indexByState[string(key)] = len(t.plans)
+		t.planIndexByUnplacedCounts[string(key)] = len(t.plans)
 		t.plans = append(t.plans, w)
 	case w.totalMoves < t.plans[i].totalMoves:
 		t.plans[i] = w

@@ -31,7 +31,7 @@ func Fit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, error
 	if p, ok := n.bestPlacement(want); ok {
 		return p, nil
 	}
-	return SlicePlacement{}, n.explainFailure(want)
+	return SlicePlacement{}, n.explainWhyRequestDoesNotFit(want)
 }
 
 // TryFit is like Fit, but reports a failure only as false. Computing the explanation in Fit's error

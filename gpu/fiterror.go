@@ -21,9 +21,9 @@ func (m *FitError) Error() string {
 	return m.Reason + ": " + m.Remedy
 }
 
-// explainFailure returns the reason why bestPlacement found no placement for w.
-func (n *node) explainFailure(w Request) *FitError {
-	empty := n.inv
+// explainWhyRequestDoesNotFit returns the reason why bestPlacement found no placement for w.
+func (n *node) explainWhyRequestDoesNotFit(w Request) *FitError {
+	empty := n.inventory
 	empty.GPUs = slices.Clone(empty.GPUs)
 	for i := range empty.GPUs {
 		empty.GPUs[i].Instances = nil
@@ -32,9 +32,9 @@ func (n *node) explainFailure(w Request) *FitError {
 	_, fitsEmptyNode := emptyNode.bestPlacement(w)
 	switch {
 	case !emptyNode.hasHostResources(w):
-		return &FitError{Permanent: true, Reason: "the node gives model servers " + n.inv.Host.describe()}
+		return &FitError{Permanent: true, Reason: "the node gives model servers " + n.inventory.Host.describe()}
 	case !fitsEmptyNode:
-		return n.explainUnsupported(w)
+		return n.explainWhyNoGPUSupportsRequest(w)
 	case !n.hasHostResources(w):
 		return &FitError{
 			Reason: "the node has " + n.freeCPUAndMemory.describe() + " left for model servers",
@@ -76,8 +76,8 @@ func (n *node) fewestAllocationsBlocking(w Request) (fewest []Allocation) {
 	return fewest
 }
 
-// explainUnsupported returns the reason why w would not fit on any GPU of the node even if it were empty.
-func (n *node) explainUnsupported(w Request) *FitError {
+// explainWhyNoGPUSupportsRequest returns the reason why w would not fit on any GPU of the node even if it were empty.
+func (n *node) explainWhyNoGPUSupportsRequest(w Request) *FitError {
 	if len(n.gpus) == 0 {
 		return &FitError{Permanent: true, Reason: "the node has no GPU"}
 	}

@@ -9,18 +9,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// slot is one possible position of a MIG instance on a GPU with seven compute slices. The tests use
+// reservedPlacement is one possible position of a MIG instance on a GPU with seven compute slices. The tests use
 // slots as an independent model of the hardware.
-type slot struct {
+type reservedPlacement struct {
 	profile    string
 	id         int
 	start      int
 	memoryMask uint8 // bit set of memory slices
 }
 
-// referenceSlots lists MIG instance positions by hand, so that it shares no arithmetic with the code under
+// handWrittenMIGPositions lists MIG instance positions by hand, so that it shares no arithmetic with the code under
 // test.
-var referenceSlots = [...]slot{
+var handWrittenMIGPositions = [...]reservedPlacement{
 	{"1g.18gb", 0, 0, 0b0000_0001}, {"1g.18gb", 0, 1, 0b0000_0010}, {"1g.18gb", 0, 2, 0b0000_0100}, {"1g.18gb", 0, 3, 0b0000_1000},
 	{"1g.18gb", 0, 4, 0b0001_0000}, {"1g.18gb", 0, 5, 0b0010_0000}, {"1g.18gb", 0, 6, 0b0100_0000},
 	{"1g.35gb", 9, 0, 0b0000_0011}, {"1g.35gb", 9, 2, 0b0000_1100}, {"1g.35gb", 9, 4, 0b0011_0000}, {"1g.35gb", 9, 6, 0b1100_0000},
@@ -30,11 +30,11 @@ var referenceSlots = [...]slot{
 	{"7g.141gb", 4, 0, 0b1111_1111},
 }
 
-// allLayouts returns every possible way to partition a GPU.
-func allLayouts() (all []layout) {
-	for set := range 1 << len(referenceSlots) {
-		var l layout
-		for i, s := range referenceSlots {
+// allMIGLayouts returns every possible way to partition a GPU.
+func allMIGLayouts() (all []migLayout) {
+	for set := range 1 << len(handWrittenMIGPositions) {
+		var l migLayout
+		for i, s := range handWrittenMIGPositions {
 			if set>>i&1 == 0 {
 				continue
 			}
@@ -52,15 +52,15 @@ func allLayouts() (all []layout) {
 	return all
 }
 
-type layout struct {
+type migLayout struct {
 	memoryMask uint8
-	slots      []slot
+	slots      []reservedPlacement
 }
 
-// countFreeSlots returns how many of the possible MIG instance positions do not overlap the occupied GPU
+// countFreeMIGPositions returns how many of the possible MIG instance positions do not overlap the occupied GPU
 // memory slices in the bit set memory.
-func countFreeSlots(memory uint8) (n int) {
-	for _, s := range referenceSlots {
+func countFreeMIGPositions(memory uint8) (n int) {
+	for _, s := range handWrittenMIGPositions {
 		if memory&s.memoryMask == 0 {
 			n++
 		}
@@ -69,7 +69,7 @@ func countFreeSlots(memory uint8) (n int) {
 }
 
 func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
-	all := allLayouts()
+	all := allMIGLayouts()
 	if len(all) != 723 {
 		t.Fatalf("%d layouts; want 723", len(all))
 	}
@@ -80,7 +80,7 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 			t.Fatal(err)
 		}
 		device := inv.GPUs[0]
-		place := func(s slot) gpu.SlicePlacement {
+		place := func(s reservedPlacement) gpu.SlicePlacement {
 			i := slices.IndexFunc(device.Profiles, func(p gpu.Profile) bool { return p.Name == s.profile })
 			return gpu.SlicePlacement{GPU: device.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: device.Profiles[i].Size}
 		}
@@ -92,13 +92,13 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 		if inv, err = sim.Inventory(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// Remove the MIG profile with media engines (ID 7), which the hand-written referenceSlots lacks.
+		// Remove the MIG profile with media engines (ID 7), which the hand-written handWrittenMIGPositions lacks.
 		inv.GPUs[0].Profiles = slices.DeleteFunc(slices.Clone(inv.GPUs[0].Profiles), func(p gpu.Profile) bool { return p.ID == 7 })
 
 		leastBlocked := map[string]int{} // fewest blocked placements for each profile
-		for _, s := range referenceSlots {
+		for _, s := range handWrittenMIGPositions {
 			room := l.memoryMask&s.memoryMask == 0
-			if lost := countFreeSlots(l.memoryMask) - countFreeSlots(l.memoryMask|s.memoryMask); room && (leastBlocked[s.profile] == 0 || lost < leastBlocked[s.profile]) {
+			if lost := countFreeMIGPositions(l.memoryMask) - countFreeMIGPositions(l.memoryMask|s.memoryMask); room && (leastBlocked[s.profile] == 0 || lost < leastBlocked[s.profile]) {
 				leastBlocked[s.profile] = lost
 			}
 			made, err := sim.Ensure(t.Context(), place(s), 1)
@@ -114,7 +114,7 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 				}
 			}
 		}
-		for _, s := range referenceSlots {
+		for _, s := range handWrittenMIGPositions {
 			got, ok := gpu.TryFit(inv, nil, gpu.Request{Tenant: "t", Claim: "c", Profile: s.profile})
 			if ok != (leastBlocked[s.profile] > 0) {
 				t.Errorf("beside %v: %s: %v", l.slots, s.profile, ok)
@@ -122,8 +122,8 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 			if !ok {
 				continue
 			}
-			i := slices.IndexFunc(referenceSlots[:], func(s slot) bool { return s.id == got.ID && s.start == got.Start })
-			if lost := countFreeSlots(l.memoryMask) - countFreeSlots(l.memoryMask|referenceSlots[i].memoryMask); lost != leastBlocked[s.profile] {
+			i := slices.IndexFunc(handWrittenMIGPositions[:], func(s reservedPlacement) bool { return s.id == got.ID && s.start == got.Start })
+			if lost := countFreeMIGPositions(l.memoryMask) - countFreeMIGPositions(l.memoryMask|handWrittenMIGPositions[i].memoryMask); lost != leastBlocked[s.profile] {
 				t.Errorf("beside %v: %s at %d makes %d places impossible; another one only %d", l.slots, s.profile, got.Start, lost, leastBlocked[s.profile])
 			}
 		}

@@ -7,7 +7,7 @@ import (
 
 // node holds one machine's CPU, memory and GPUs, and the shares of them that are allocated to tenants.
 type node struct {
-	inv              Inventory
+	inventory        Inventory
 	freeCPUAndMemory Resources // CPU and memory that are not allocated
 	gpus             []gpuState
 }
@@ -22,9 +22,9 @@ type gpuState struct {
 // newNode returns the state of a node with the inventory inv and the existing allocations in taken. It
 // omits the allocations that belong to a request in wants, because those are about to be placed again.
 func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
-	n := &node{inv: inv, freeCPUAndMemory: inv.Host}
+	n := &node{inventory: inv, freeCPUAndMemory: inv.Host}
 	for i := range inv.GPUs {
-		n.gpus = append(n.gpus, gpuState{Device: &inv.GPUs[i], allocations: unclaimedInstances(&inv.GPUs[i], taken)})
+		n.gpus = append(n.gpus, gpuState{Device: &inv.GPUs[i], allocations: migInstancesWithoutTenant(&inv.GPUs[i], taken)})
 	}
 	for _, t := range taken {
 		if !slices.ContainsFunc(wants, t.belongsTo) {
@@ -37,8 +37,8 @@ func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
 // belongsTo reports whether the allocation has the same tenant and SliceClaim name as the request w.
 func (t *Allocation) belongsTo(w Request) bool { return t.Tenant == w.Tenant && t.Claim == w.Claim }
 
-// unclaimedInstances returns, as allocations, the MIG instances of a GPU that match none in taken.
-func unclaimedInstances(c *Device, taken []Allocation) (on []Allocation) {
+// migInstancesWithoutTenant returns, as allocations, the MIG instances of a GPU that match none in taken.
+func migInstancesWithoutTenant(c *Device, taken []Allocation) (on []Allocation) {
 	for _, i := range c.Instances {
 		claimed := slices.ContainsFunc(taken, func(t Allocation) bool {
 			return t.GPU == c.UUID && t.ID == i.ID && t.Start == i.Start && t.Size == i.Size
@@ -175,9 +175,9 @@ func (c *gpuState) withAllocation(t Allocation) gpuState {
 	return gpuState{Device: c.Device, allocations: append(slices.Clip(c.allocations), t)}
 }
 
-// claimedAllocations returns the GPU's allocations that belong to a tenant's SliceClaim, which excludes
+// tenantAllocations returns the GPU's allocations that belong to a tenant's SliceClaim, which excludes
 // MIG instances that other programs created.
-func (c *gpuState) claimedAllocations() (on []Allocation) {
+func (c *gpuState) tenantAllocations() (on []Allocation) {
 	for _, t := range c.allocations {
 		if t.Claim != "" {
 			on = append(on, t)

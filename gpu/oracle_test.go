@@ -11,15 +11,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// bruteForce places MIG instances on GPUs by trying every combination of positions. Tests compare the
+// bruteForcePlanner places MIG instances on GPUs by trying every combination of positions. Tests compare the
 // results of gpu.Plan with it.
-type bruteForce struct {
+type bruteForcePlanner struct {
 	gpus        []gpu.Device
 	allocations []gpu.Allocation
 }
 
 // hasRoom reports whether w can use the profile p at start, beside the existing allocations.
-func (n *bruteForce) hasRoom(w gpu.Request, device gpu.Device, p gpu.Profile, start int) bool {
+func (n *bruteForcePlanner) hasRoom(w gpu.Request, device gpu.Device, p gpu.Profile, start int) bool {
 	mask := func(start, size int) uint { return (1<<size - 1) << start }
 	used, same := uint(0), 0
 	for _, t := range n.allocations {
@@ -38,7 +38,7 @@ func (n *bruteForce) hasRoom(w gpu.Request, device gpu.Device, p gpu.Profile, st
 }
 
 // freePlacements returns all free GPU positions that satisfy the request w.
-func (n *bruteForce) freePlacements(w gpu.Request) (free []gpu.SlicePlacement) {
+func (n *bruteForcePlanner) freePlacements(w gpu.Request) (free []gpu.SlicePlacement) {
 	for _, c := range n.gpus {
 		for _, p := range c.Profiles {
 			for _, start := range p.Starts {
@@ -52,12 +52,12 @@ func (n *bruteForce) freePlacements(w gpu.Request) (free []gpu.SlicePlacement) {
 }
 
 // fits reports whether there are placements for all wants together.
-func (n *bruteForce) fits(wants []gpu.Request) bool {
+func (n *bruteForcePlanner) fits(wants []gpu.Request) bool {
 	if len(wants) == 0 {
 		return true
 	}
 	for _, p := range n.freePlacements(wants[0]) {
-		with := bruteForce{n.gpus, append(slices.Clip(n.allocations), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, SlicePlacement: p})}
+		with := bruteForcePlanner{n.gpus, append(slices.Clip(n.allocations), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, SlicePlacement: p})}
 		if with.fits(wants[1:]) {
 			return true
 		}
@@ -70,7 +70,7 @@ func (n *bruteForce) fits(wants []gpu.Request) bool {
 func fewestMoves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request) int {
 	best := -1
 	for set := range uint(1) << len(taken) {
-		n, all := bruteForce{gpus: inv.GPUs}, slices.Clone(wants)
+		n, all := bruteForcePlanner{gpus: inv.GPUs}, slices.Clone(wants)
 		for i, t := range taken {
 			if set>>i&1 == 0 {
 				n.allocations = append(n.allocations, t)
@@ -87,7 +87,7 @@ func fewestMoves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request)
 
 // Plan must find GPU positions for all requests whenever that is possible, and must relocate as few
 // existing MIG instances as a brute-force search does.
-func TestPlanMatchesBruteForceSearch(t *testing.T) {
+func TestGPUPlacementPlanNeedsAsFewMovesAsBruteForceSearch(t *testing.T) {
 	found := map[int]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		inv := gpu.Inventory{Host: gpu.Resources{CPUMilli: 1 << 20, MemoryBytes: 1 << 50}}
@@ -104,7 +104,7 @@ func TestPlanMatchesBruteForceSearch(t *testing.T) {
 		var taken []gpu.Allocation
 		for range rapid.IntRange(0, 9).Draw(t, "slices") {
 			w := next()
-			n := bruteForce{gpus: inv.GPUs, allocations: taken}
+			n := bruteForcePlanner{gpus: inv.GPUs, allocations: taken}
 			if free := n.freePlacements(w); len(free) > 0 && len(taken) < 6 {
 				taken = append(taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: rapid.SampledFrom(free).Draw(t, "place")})
 			}
@@ -124,7 +124,7 @@ func TestPlanMatchesBruteForceSearch(t *testing.T) {
 
 // A request for 10 GB of GPU memory occupies two of MIG's memory units on the test's smaller GPU model,
 // but only one on the larger model.
-func TestPlanUsesProfileSizesOfEachGPUModel(t *testing.T) {
+func TestGPUPlacementPlanUsesMIGInstanceSizesOfEachGPUModel(t *testing.T) {
 	inv := gpu.Inventory{GPUs: gputest.Devices("n1", "A100-40", "A100-80")}
 	slices.SortFunc(inv.GPUs, func(a, b gpu.Device) int { return int(a.MemoryBytes - b.MemoryBytes) })
 	small, large := inv.GPUs[0].UUID, inv.GPUs[1].UUID

@@ -39,7 +39,7 @@ func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, erro
 	if _, ok := n.bestPlacement(first); ok {
 		return Arrangement{}, &FitError{Reason: first.Claim + " of tenant " + first.Tenant + " does not fit beside the claims before it"}
 	}
-	return Arrangement{}, n.explainFailure(first)
+	return Arrangement{}, n.explainWhyRequestDoesNotFit(first)
 }
 
 // allocateInOrder gives each request in turn the best free GPU position, without relocating any existing

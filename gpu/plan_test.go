@@ -141,6 +141,8 @@ func checkRandomPlans(t *rapid.T) {
 	})
 }
 
-func TestRandomPlansExecuteOnSimulatedGPUs(t *testing.T) { rapid.Check(t, checkRandomPlans) }
+func TestSimulatedGPUsAcceptPlacementsPlannedForRandomRequests(t *testing.T) {
+	rapid.Check(t, checkRandomPlans)
+}
 
 func FuzzPlans(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkRandomPlans)) }

@@ -63,7 +63,7 @@ func TestGPUPlacementRejectsFewerRequestsThanSimplerStrategies(t *testing.T) {
 		}, node.load}
 		pick := func(i func(r *rand.Rand, free int) int) func(*rand.Rand, []gpu.Allocation, gpu.Request) (gpu.SlicePlacement, bool) {
 			return func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {
-				n := bruteForce{inv.GPUs, taken}
+				n := bruteForcePlanner{inv.GPUs, taken}
 				free := n.freePlacements(w)
 				if len(free) == 0 {
 					return gpu.SlicePlacement{}, false

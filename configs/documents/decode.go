@@ -17,8 +17,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// maxErrors is the maximum number of errors reported for one document.
-const maxErrors = 100
+// maxErrorsPerDocument is the maximum number of errors reported for one document.
+const maxErrorsPerDocument = 100
 
 // Decode decodes the document into the struct that into points to and returns all errors, or nil.
 // A field's name comes from its yaml tag, or else its json tag; untagged fields cannot be set.
@@ -58,12 +58,12 @@ func (c *decoder) sortedErrors() Errors {
 	return c.errs
 }
 
-// addError records an error at the position of n. After maxErrors errors it records one final notice.
+// addError records an error at the position of n. After maxErrorsPerDocument errors it records one final notice.
 func (c *decoder) addError(n *yaml.Node, path, reason string) {
 	switch len(c.errs) {
-	case maxErrors + 1:
+	case maxErrorsPerDocument + 1:
 		return
-	case maxErrors:
+	case maxErrorsPerDocument:
 		path, reason = "", "further errors are not shown"
 	}
 	c.errs = append(c.errs, c.doc.file.errorAt(positionOf(n), path, reason))

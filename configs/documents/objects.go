@@ -140,12 +140,12 @@ func checkCredentialSource(d *Doc, c *manifest.Credential) Errors {
 
 func unknownKindMessage(kind string) string {
 	if kind == "" {
-		return "is missing; use one of " + kindList()
+		return "is missing; use one of " + formatKnownManifestKinds()
 	}
-	return fmt.Sprintf("%.40q is not a known kind; use one of %s", kind, kindList())
+	return fmt.Sprintf("%.40q is not a known kind; use one of %s", kind, formatKnownManifestKinds())
 }
 
-func kindList() string {
+func formatKnownManifestKinds() string {
 	var names []string
 	for _, k := range manifest.Kinds() {
 		names = append(names, string(k))

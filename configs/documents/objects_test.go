@@ -184,7 +184,7 @@ func priceBookYAML(fields string) string {
 	return "kind: PriceBook\nmetadata: {name: default}\nspec:\n  currency: USD\n  prices:\n    - {provider: a, model: m, per: 1000000, " + fields + "}\n"
 }
 
-func TestDocumentErrorsPointToFieldLine(t *testing.T) {
+func TestErrorAboutManifestFieldHasThatFieldsLineNumber(t *testing.T) {
 	docs, err := Read("x.yaml", strings.NewReader(sampleManifestYAML))
 	if err != nil {
 		t.Fatal(err)
@@ -194,7 +194,7 @@ func TestDocumentErrorsPointToFieldLine(t *testing.T) {
 	}
 }
 
-func TestEncodedObjectsDecodeUnchanged(t *testing.T) {
+func TestManifestObjectsRoundTripThroughYAML(t *testing.T) {
 	objects := decode(t, sampleManifestYAML)
 	objects[0].Spec.(*manifest.Tenant).DisplayName = `yes: "no" # ~ é`
 	objects[0].Spec.(*manifest.Tenant).CostCenter = "007"
@@ -215,7 +215,7 @@ func TestEncodedObjectsDecodeUnchanged(t *testing.T) {
 	}
 }
 
-func TestReadErrorIsWrapped(t *testing.T) {
+func TestIOErrorWhileReadingManifestIsWrapped(t *testing.T) {
 	if _, err := Objects("x.yaml", failingReader{}); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("got %v", err)
 	}

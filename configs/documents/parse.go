@@ -81,14 +81,14 @@ func (f *File) parse(source string) *Error {
 	return f.syntaxError(err)
 }
 
-const noAliasesMessage = "anchors and aliases are"
+const yamlAliasErrorSubject = "anchors and aliases are"
 
 // rejectUnsafeSyntax returns an error for the first anchor, alias, merge key, tag or directive in n. These
 // features make a document's value differ from its visible text.
 func (f *File) rejectUnsafeSyntax(n *yaml.Node) *Error {
 	switch {
 	case n.Anchor != "" || n.Kind == yaml.AliasNode:
-		return f.notAllowedError(positionOf(n), noAliasesMessage)
+		return f.notAllowedError(positionOf(n), yamlAliasErrorSubject)
 	case n.Tag == "!!merge":
 		return f.notAllowedError(positionOf(n), "merge keys are")
 	case n.Style&yaml.TaggedStyle != 0 || n.Tag == "!":
@@ -122,7 +122,7 @@ func (f *File) syntaxError(err error) *Error {
 		at = position{le.ContextMark.Line, le.ContextMark.Column}
 	}
 	if text := le.ContextMsg + le.Message; strings.Contains(text, "anchor") || strings.Contains(text, "alias") {
-		return f.notAllowedError(at, noAliasesMessage)
+		return f.notAllowedError(at, yamlAliasErrorSubject)
 	}
 	if strings.Contains(le.Message+le.ContextMsg, "incompatible YAML") {
 		return f.notAllowedError(at, "directives are")

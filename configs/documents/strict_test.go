@@ -137,7 +137,7 @@ func TestParseRejectsUnsafeYAML(t *testing.T) {
 }
 
 // The limits on size and depth must not reject a file merely because it has many entries.
-func TestLongFilesAreAccepted(t *testing.T) {
+func TestYAMLFilesWithManyEntriesAreAccepted(t *testing.T) {
 	in := "tags:\n" + strings.Repeat("  - a\n", 5000) + "sub:\n  tags:\n" + strings.Repeat("  - b\n", 5000)
 	in = strings.Repeat("name: a\n---\n", 2000) + in
 	f, err := Parse("x.yaml", strings.NewReader(in), 1<<20)
@@ -151,7 +151,7 @@ func TestLongFilesAreAccepted(t *testing.T) {
 	}
 }
 
-func TestExplainShowsSourceLineOfError(t *testing.T) {
+func TestDetailedErrorTextQuotesOffendingYAMLLine(t *testing.T) {
 	f, err := Parse("x.yaml", strings.NewReader("name: a\n\nnamed: b\n"), 1<<20)
 	if err != nil {
 		t.Fatal(err)

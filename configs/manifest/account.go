@@ -17,7 +17,7 @@ func (a *ServiceAccount) Summary() string { return a.Owner }
 
 func (a *ServiceAccount) check(c *objectChecker) {
 	c.checkEmail("spec.owner", a.Owner)
-	c.checkText("spec.service", a.Service, maxTagLength)
+	c.checkText("spec.service", a.Service, maxCostCenterOrServiceNameLength)
 	if a.Priority < -10 || a.Priority > 10 {
 		c.addProblem("spec.priority", "must be between -10 and 10")
 	}

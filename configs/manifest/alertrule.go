@@ -58,8 +58,8 @@ func (rule *AlertRule) WithSecret(c *Credential) Spec {
 }
 
 func (rule *AlertRule) check(c *objectChecker) {
-	if len(rule.Rules) > maxListLength || len(rule.To) > maxListLength {
-		c.addProblem("spec.rules", fmt.Sprintf("more than %d names", maxListLength))
+	if len(rule.Rules) > maxNameListLength || len(rule.To) > maxNameListLength {
+		c.addProblem("spec.rules", fmt.Sprintf("more than %d names", maxNameListLength))
 	}
 	if !slices.Contains([]int{0, 50, 80, 95, 100}, rule.Percent) {
 		c.addProblem("spec.percent", "must be 50, 80, 95 or 100")

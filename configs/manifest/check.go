@@ -41,7 +41,7 @@ func Check(objects []Object) []Problem {
 		if o.Tenant != "" && !c.knownRefs[Ref{Kind: KindTenant, Name: string(o.Tenant)}] {
 			c.addProblem(o.Ref, "metadata.tenant", fmt.Sprintf("tenant %q does not exist", o.Tenant))
 		}
-		if s, ok := o.Spec.(referringSpec); ok {
+		if s, ok := o.Spec.(specWithReferences); ok {
 			s.checkReferences(&c, o.Ref)
 		}
 	}
@@ -92,7 +92,7 @@ func (c *referenceChecker) existsForTenantOrPlatform(kind Kind, tenant bulkhead.
 // Check validates the object's own fields. It does not check references to other objects.
 func (o Object) Check() []Problem {
 	c := objectChecker{ref: o.Ref}
-	c.checkRef()
+	c.checkNameTenantAndProject()
 	if !o.hasValidSpec() {
 		c.addProblem("spec", "must be exactly one spec of kind "+string(o.Kind))
 		return c.problems
@@ -111,9 +111,9 @@ func (c *objectChecker) addProblem(field, reason string) {
 	c.problems = append(c.problems, Problem{Ref: c.ref, Field: field, Reason: reason})
 }
 
-// checkRef validates the object's name and verifies that it names a tenant and a project only as its
+// checkNameTenantAndProject validates the object's name and verifies that it names a tenant and a project only as its
 // kind requires, so that no object can be addressed in two ways.
-func (c *objectChecker) checkRef() {
+func (c *objectChecker) checkNameTenantAndProject() {
 	switch c.ref.Kind {
 	case KindRoute:
 		c.checkName("metadata.name", c.ref.Name, bulkhead.ValidModel,

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxTagLength is the maximum length of a cost center or service name, in characters.
-const maxTagLength = 64
+// maxCostCenterOrServiceNameLength is the maximum length of a cost center or service name, in characters.
+const maxCostCenterOrServiceNameLength = 64
 
 // checkText validates human-readable text. It rejects control, zero-width and direction characters
 // and unnormalized Unicode, all of which could make one name look like another.
@@ -37,7 +37,7 @@ func (c *objectChecker) checkCostCenter(field, s string) {
 	if s == "" {
 		c.addProblem(field, "is missing; specify the cost center that pays")
 	}
-	c.checkText(field, s, maxTagLength)
+	c.checkText(field, s, maxCostCenterOrServiceNameLength)
 }
 
 func (c *objectChecker) checkEmail(field, s string) {

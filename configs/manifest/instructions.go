@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxInstructionsBytes is the maximum size of an instructions text in bytes.
-const maxInstructionsBytes = 16 << 10
+// maxSystemPromptBytes is the maximum size of an instructions text in bytes.
+const maxSystemPromptBytes = 16 << 10
 
 // Instructions is a system prompt that the gateway puts before the messages of a project's requests.
 type Instructions struct {
@@ -56,28 +56,28 @@ func (i *Instructions) FullText() string {
 	return text
 }
 
-// variablePattern matches a placeholder such as {{tenant}} in an instructions text.
-var variablePattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
+// promptPlaceholderPattern matches a placeholder such as {{tenant}} in an instructions text.
+var promptPlaceholderPattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
 
-// variableName returns NAME for the placeholder {{NAME}}.
-func variableName(placeholder string) string {
+// promptPlaceholderName returns NAME for the placeholder {{NAME}}.
+func promptPlaceholderName(placeholder string) string {
 	return strings.TrimSpace(placeholder[2 : len(placeholder)-2])
 }
 
 // ExpandVariables replaces each {{NAME}} in text with values[NAME]. A placeholder without a value
 // is left unchanged.
 func ExpandVariables(text string, values map[string]string) string {
-	return variablePattern.ReplaceAllStringFunc(text, func(placeholder string) string {
-		return cmp.Or(values[variableName(placeholder)], placeholder)
+	return promptPlaceholderPattern.ReplaceAllStringFunc(text, func(placeholder string) string {
+		return cmp.Or(values[promptPlaceholderName(placeholder)], placeholder)
 	})
 }
 
 func (c *objectChecker) checkInstructions(field, text string) {
-	if len(text) > maxInstructionsBytes || !utf8.ValidString(text) {
-		c.addProblem(field, fmt.Sprintf("must be valid UTF-8 of at most %d bytes", maxInstructionsBytes))
+	if len(text) > maxSystemPromptBytes || !utf8.ValidString(text) {
+		c.addProblem(field, fmt.Sprintf("must be valid UTF-8 of at most %d bytes", maxSystemPromptBytes))
 	}
-	for _, v := range variablePattern.FindAllString(text, -1) {
-		if !slices.Contains([]string{"tenant", "project", "environment", "service", "owner"}, variableName(v)) {
+	for _, v := range promptPlaceholderPattern.FindAllString(text, -1) {
+		if !slices.Contains([]string{"tenant", "project", "environment", "service", "owner"}, promptPlaceholderName(v)) {
 			c.addProblem(field, fmt.Sprintf("%.40q is not a variable; use tenant, project, environment, service or owner", v))
 		}
 	}

@@ -49,8 +49,8 @@ type Spec interface {
 	check(c *objectChecker)
 }
 
-// referringSpec is implemented by specs that refer to other objects.
-type referringSpec interface {
+// specWithReferences is implemented by specs that refer to other objects.
+type specWithReferences interface {
 	// checkReferences adds a problem to c for each object that this spec refers to but that does not exist.
 	// from identifies the object that has this spec.
 	checkReferences(c *referenceChecker, from Ref)

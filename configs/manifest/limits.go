@@ -6,8 +6,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// maxLimitValue is the largest value of a limit. It keeps sums of limits from overflowing.
-const maxLimitValue = 1 << 50
+// maxRateLimitOrQuotaValue is the largest value of a limit. It keeps sums of limits from overflowing.
+const maxRateLimitOrQuotaValue = 1 << 50
 
 // Window holds the limits for one calendar day or month. A nil field means no limit, and a limit
 // of 0 rejects every request.
@@ -42,30 +42,30 @@ func (c *objectChecker) checkLimits(field string, l *Limits) {
 	if l == nil {
 		return
 	}
-	c.checkCount(field+".requests_per_minute", l.RequestsPerMinute)
-	c.checkCount(field+".tokens_per_minute", l.TokensPerMinute)
-	c.checkCount(field+".burst", l.Burst)
-	c.checkCount(field+".concurrency", l.Concurrency)
+	c.checkOptionalLimitValue(field+".requests_per_minute", l.RequestsPerMinute)
+	c.checkOptionalLimitValue(field+".tokens_per_minute", l.TokensPerMinute)
+	c.checkOptionalLimitValue(field+".burst", l.Burst)
+	c.checkOptionalLimitValue(field+".concurrency", l.Concurrency)
 	if l.Burst != nil && l.RequestsPerMinute == nil {
 		c.addProblem(field+".burst", "requires requests_per_minute, which sets the steady rate")
 	}
-	c.checkCalendarLimits(field+".daily", l.Daily)
-	c.checkCalendarLimits(field+".monthly", l.Monthly)
+	c.checkDailyOrMonthlyLimits(field+".daily", l.Daily)
+	c.checkDailyOrMonthlyLimits(field+".monthly", l.Monthly)
 }
 
-func (c *objectChecker) checkCalendarLimits(field string, w *Window) {
+func (c *objectChecker) checkDailyOrMonthlyLimits(field string, w *Window) {
 	if w == nil {
 		return
 	}
-	c.checkCount(field+".requests", w.Requests)
-	c.checkCount(field+".tokens", w.Tokens)
+	c.checkOptionalLimitValue(field+".requests", w.Requests)
+	c.checkOptionalLimitValue(field+".tokens", w.Tokens)
 	if w.Cost != nil && *w.Cost < 0 {
 		c.addProblem(field+".cost", "must not be negative")
 	}
 }
 
-func (c *objectChecker) checkCount(field string, n *int64) {
-	if n != nil && (*n < 0 || *n > maxLimitValue) {
-		c.addProblem(field, fmt.Sprintf("must be between 0 and %d", int64(maxLimitValue)))
+func (c *objectChecker) checkOptionalLimitValue(field string, n *int64) {
+	if n != nil && (*n < 0 || *n > maxRateLimitOrQuotaValue) {
+		c.addProblem(field, fmt.Sprintf("must be between 0 and %d", int64(maxRateLimitOrQuotaValue)))
 	}
 }

@@ -75,7 +75,7 @@ spec:
     - {provider: main, model: tiny, per: 1000000, input: "0.25", output: 2.00, cache_read: "0.025"}
 `
 
-func TestCheckReportsDanglingReferences(t *testing.T) {
+func TestReferencesToMissingManifestObjectsAreReported(t *testing.T) {
 	const dangling = `
 kind: Project
 metadata: {name: p, tenant: ghost}
@@ -193,8 +193,8 @@ func TestCredentialEnvAndFileFieldsAreOmittedFromJSON(t *testing.T) {
 }
 
 // Every kind must have a spec type and documentation. It must also appear in testdata/every.yaml,
-// so that TestJSONEncodingIsStable covers it.
-func TestEveryKindHasSpecDocAndExample(t *testing.T) {
+// so that TestJSONEncodingOfManifestObjectsDoesNotChange covers it.
+func TestEveryManifestKindHasSpecTypeDocumentationAndExample(t *testing.T) {
 	example := map[manifest.Kind]bool{}
 	for _, o := range objectsOfEveryKind(t) {
 		example[o.Kind] = true
@@ -221,7 +221,7 @@ func objectsOfEveryKind(t *testing.T) []manifest.Object {
 }
 
 // The Raft log, snapshots, the admin API and Terraform all depend on this encoding.
-func TestJSONEncodingIsStable(t *testing.T) {
+func TestJSONEncodingOfManifestObjectsDoesNotChange(t *testing.T) {
 	f, err := os.Open("testdata/every.jsonl")
 	if err != nil {
 		t.Fatal(err)

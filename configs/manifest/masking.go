@@ -39,9 +39,9 @@ type Masking struct {
 	Responses string            `json:"responses,omitempty" doc:"Action for values that appear in a response but not in its request: flag, mask or block. Default: responses are not scanned."`
 }
 
-// detectorsByProfile maps the name of each predefined set of detectors (Masking.Profile) to the detectors
+// detectorsByMaskingProfile maps the name of each predefined set of detectors (Masking.Profile) to the detectors
 // of personal data and secrets that it enables.
-var detectorsByProfile = map[string][]string{
+var detectorsByMaskingProfile = map[string][]string{
 	"pci":         {"card", "secret"},
 	"gdpr":        {"email", "phone", "ip", "iban", "card", "iin", "national_id", "passport"},
 	"kz-data-law": {"iin", "passport", "phone", "email", "card", "iban"},
@@ -50,7 +50,7 @@ var detectorsByProfile = map[string][]string{
 // Names returns the names of the enabled detectors of personal data and secrets: those of the predefined
 // set that m.Profile selects, followed by m.Detectors.
 func (m *Masking) Names() []string {
-	return append(slices.Clone(detectorsByProfile[m.Profile]), m.Detectors...)
+	return append(slices.Clone(detectorsByMaskingProfile[m.Profile]), m.Detectors...)
 }
 
 // Injection is the name of the prompt injection detector, which is not listed by Detectors.
@@ -68,8 +68,8 @@ func (m *Masking) check(c *objectChecker, field string) {
 	if len(m.Names())+len(m.Patterns)+len(m.Words) == 0 {
 		c.addProblem(field, "detects nothing; set profile, detectors, patterns or words")
 	}
-	if m.Profile != "" && detectorsByProfile[m.Profile] == nil {
-		c.addProblem(field+".profile", "must be one of "+strings.Join(slices.Sorted(maps.Keys(detectorsByProfile)), ", "))
+	if m.Profile != "" && detectorsByMaskingProfile[m.Profile] == nil {
+		c.addProblem(field+".profile", "must be one of "+strings.Join(slices.Sorted(maps.Keys(detectorsByMaskingProfile)), ", "))
 	}
 	c.checkEnumList(field+".detectors", m.Detectors, append(Detectors(), Injection), "is not a detector")
 	c.checkText(field+".message", m.Message, 300)

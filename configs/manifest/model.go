@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	maxCommandArgs   = 64
-	maxArgumentBytes = 1024 // length of one argument of the model server's command
-	maxIdleTime      = 30 * 24 * time.Hour
+	maxCommandArgs         = 64
+	maxCommandArgBytes     = 1024 // length of one argument of the model server's command
+	maxModelServerIdleTime = 30 * 24 * time.Hour
 )
 
 // Model is a hosted model: a sandboxed model server that runs on a slice, a share of a node's CPU,
@@ -82,10 +82,10 @@ func (m *Model) check(c *objectChecker) {
 	if m.MinReady < 0 || m.MinReady > 1 {
 		c.addProblem("spec.min_ready", "must be 0 or 1")
 	}
-	c.checkOptionalDuration("spec.cold_start_wait", m.ColdStartWait, 0, maxTimeout)
+	c.checkOptionalDuration("spec.cold_start_wait", m.ColdStartWait, 0, maxConfigurableTimeout)
 	if i := m.Idle; i != nil {
 		for field, d := range map[string]string{"sleep_after": i.SleepAfter, "release_after": i.ReleaseAfter} {
-			c.checkOptionalDuration("spec.idle."+field, d, time.Second, maxIdleTime)
+			c.checkOptionalDuration("spec.idle."+field, d, time.Second, maxModelServerIdleTime)
 		}
 	}
 }
@@ -95,8 +95,8 @@ func (m *Model) checkCommand(c *objectChecker) {
 		c.addProblem("spec.command", fmt.Sprintf("must be an absolute path followed by at most %d arguments", maxCommandArgs-1))
 	}
 	for i, a := range m.Command {
-		if len(a) > maxArgumentBytes || strings.Contains(a, "\x00") {
-			c.addProblem(fmt.Sprintf("spec.command[%d]", i), fmt.Sprintf("must have at most %d bytes and no NUL byte", maxArgumentBytes))
+		if len(a) > maxCommandArgBytes || strings.Contains(a, "\x00") {
+			c.addProblem(fmt.Sprintf("spec.command[%d]", i), fmt.Sprintf("must have at most %d bytes and no NUL byte", maxCommandArgBytes))
 		}
 	}
 	if m.Port < 0 || m.Port > 65535 {

@@ -15,15 +15,15 @@ type Placement struct {
 }
 
 const (
-	maxLabels     = 32
+	maxNodeLabels = 32
 	maxLabelBytes = 63
 )
 
 // CheckLabels validates the labels of a node or the labels that a tenant requires. The error is
 // deterministic: it describes the first invalid label in sorted order.
 func CheckLabels(labels map[string]string) error {
-	if len(labels) > maxLabels {
-		return fmt.Errorf("more than %d labels", maxLabels)
+	if len(labels) > maxNodeLabels {
+		return fmt.Errorf("more than %d labels", maxNodeLabels)
 	}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		if name == "" || !validLabelText(name) {

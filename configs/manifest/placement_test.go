@@ -38,7 +38,7 @@ func TestOnlyDedicatedTierTenantsCanBePinnedToANode(t *testing.T) {
 	}
 }
 
-func TestCheckLabelsEnforcesLimits(t *testing.T) {
+func TestInvalidOrTooManyNodeLabelsAreRejected(t *testing.T) {
 	many := map[string]string{}
 	for i := range 32 {
 		many[fmt.Sprint("l", i)] = strings.Repeat("v", 63)

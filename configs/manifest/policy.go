@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	maxEndpoints = 64
-	maxModels    = 1000
-	// minKeyLife is the smallest allowed max_key_life. It must exceed the clock skew between nodes.
-	minKeyLife = time.Minute
-	maxKeyLife = 10 * 365 * 24 * time.Hour
+	maxEndpointListLength = 64
+	maxPolicyListLength   = 1000
+	// minAPIKeyLifetime is the smallest allowed max_key_life. It must exceed the clock skew between nodes.
+	minAPIKeyLifetime = time.Minute
+	maxAPIKeyLifetime = 10 * 365 * 24 * time.Hour
 )
 
 // Policy restricts the requests and keys of one tenant or, if it belongs to the platform, of all
@@ -64,49 +64,49 @@ func (p *Policy) check(c *objectChecker) {
 			"max_ttft, max_prompt, masking, instructions, log_content, labels, profile, languages, check or a retention")
 	}
 	c.checkEnumList("spec.environments", p.Environments, environments(), "is not an environment")
-	c.checkTags("spec.required_tags", p.RequiredTags)
+	c.checkRequiredTagNames("spec.required_tags", p.RequiredTags)
 	c.checkModels("spec.models", p.Models)
 	c.checkEndpoints("spec.endpoints", p.Endpoints)
 	c.checkLimits("spec.limits", p.Limits)
-	c.checkCount("spec.max_prompt", p.MaxPrompt)
+	c.checkOptionalLimitValue("spec.max_prompt", p.MaxPrompt)
 	p.Masking.check(c, "spec.masking")
 	c.checkInstructions("spec.instructions", p.Instructions)
-	c.checkLogContent("spec.log_content", p.LogContent)
+	c.checkContentLoggingLevel("spec.log_content", p.LogContent)
 	c.checkRetention("spec", p.LogRetention, p.ContentRetention)
 	p.checkGuardrails(c)
 	if p.Labels != nil {
 		c.checkText("spec.labels.text", p.Labels.Text, 200)
 	}
-	c.checkOptionalDuration("spec.max_latency", p.MaxLatency, time.Millisecond, maxTimeout)
-	c.checkOptionalDuration("spec.max_ttft", p.MaxTTFT, time.Millisecond, maxTimeout)
-	c.checkOptionalDuration("spec.max_key_life", p.MaxKeyLife, minKeyLife, maxKeyLife)
+	c.checkOptionalDuration("spec.max_latency", p.MaxLatency, time.Millisecond, maxConfigurableTimeout)
+	c.checkOptionalDuration("spec.max_ttft", p.MaxTTFT, time.Millisecond, maxConfigurableTimeout)
+	c.checkOptionalDuration("spec.max_key_life", p.MaxKeyLife, minAPIKeyLifetime, maxAPIKeyLifetime)
 }
 
 // checkEnvironment validates the settings of one environment of a project.
 func (c *objectChecker) checkEnvironment(field string, e Environment) {
 	c.checkModels(field+".models", e.Models)
 	c.checkLimits(field+".limits", e.Limits)
-	c.checkTags(field+".required_tags", e.RequiredTags)
+	c.checkRequiredTagNames(field+".required_tags", e.RequiredTags)
 	if e.Log != "" && e.Log != LogFull && e.Log != LogUsage {
 		c.addProblem(field+".log", fmt.Sprintf("%.40q is not a log mode; use %s or %s", e.Log, LogFull, LogUsage))
 	}
-	c.checkLogContent(field+".log_content", e.LogContent)
+	c.checkContentLoggingLevel(field+".log_content", e.LogContent)
 	c.checkRetention(field, e.LogRetention, e.ContentRetention)
 	if e.Launch != "" && e.Launch != LaunchRequired {
 		c.addProblem(field+".launch", `must be "`+LaunchRequired+`" or omitted`)
 	}
-	c.checkOptionalDuration(field+".max_key_life", e.MaxKeyLife, minKeyLife, maxKeyLife)
+	c.checkOptionalDuration(field+".max_key_life", e.MaxKeyLife, minAPIKeyLifetime, maxAPIKeyLifetime)
 }
 
-func (c *objectChecker) checkLogContent(field, s string) {
+func (c *objectChecker) checkContentLoggingLevel(field, s string) {
 	if s != "" && !slices.Contains(logContentLevels(), s) {
 		c.addProblem(field, "must be one of "+strings.Join(logContentLevels(), ", "))
 	}
 }
 
 func (c *objectChecker) checkModels(field string, models []string) {
-	if len(models) > maxModels {
-		c.addProblem(field, fmt.Sprintf("more than %d models", maxModels))
+	if len(models) > maxPolicyListLength {
+		c.addProblem(field, fmt.Sprintf("more than %d models", maxPolicyListLength))
 		return
 	}
 	for i, m := range models {
@@ -154,15 +154,15 @@ func NormalizeEnvironments(s Spec) {
 	}
 }
 
-func (c *objectChecker) checkTags(field string, tags []string) {
+func (c *objectChecker) checkRequiredTagNames(field string, tags []string) {
 	c.checkEnumList(field, tags, Tags(), "is not a tag")
 }
 
 // checkEnumList validates that every element of list is one of names and occurs only once. complaint
 // completes the message about an unknown element.
 func (c *objectChecker) checkEnumList(field string, list, names []string, complaint string) {
-	if len(list) > maxModels {
-		c.addProblem(field, fmt.Sprintf("more than %d entries", maxModels))
+	if len(list) > maxPolicyListLength {
+		c.addProblem(field, fmt.Sprintf("more than %d entries", maxPolicyListLength))
 		return
 	}
 	for i, s := range list {
@@ -178,8 +178,8 @@ func (c *objectChecker) checkEnumList(field string, list, names []string, compla
 // checkEndpoints validates only the syntax of endpoint names, because the adapters determine which
 // endpoints exist.
 func (c *objectChecker) checkEndpoints(field string, list []string) {
-	if len(list) > maxEndpoints {
-		c.addProblem(field, fmt.Sprintf("more than %d endpoints", maxEndpoints))
+	if len(list) > maxEndpointListLength {
+		c.addProblem(field, fmt.Sprintf("more than %d endpoints", maxEndpointListLength))
 		return
 	}
 	for i, e := range list {

@@ -14,7 +14,7 @@ import (
 )
 
 // Names that could be confused with another name, such as homoglyphs, must be rejected.
-func TestConfusableNamesAreRejected(t *testing.T) {
+func TestLookAlikeObjectNamesAreRejected(t *testing.T) {
 	longest := strings.Repeat("a", 63)
 	for name, want := range map[string]bool{
 		"admin": true, "a": true, "0": true, "a-b": true, "con": true, longest: true,
@@ -141,7 +141,7 @@ func TestInvalidPoliciesAreRejected(t *testing.T) {
 	}
 }
 
-func TestEffectiveSettingsCombineDefaultsAndPolicies(t *testing.T) {
+func TestEnvironmentSettingsCombineDefaultsWithPolicyRestrictions(t *testing.T) {
 	month := manifest.DefaultPersonalLife
 	for _, c := range []struct {
 		name     string
@@ -191,7 +191,7 @@ func randomPolicy(t *rapid.T) *manifest.Policy {
 	return p
 }
 
-func TestAddingPolicyNeverAllowsMore(t *testing.T) {
+func TestAddingAPolicyNeverLoosensRestrictions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var policies []*manifest.Policy
 		for range rapid.IntRange(0, 4).Draw(t, "policies") {

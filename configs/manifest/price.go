@@ -19,17 +19,17 @@ const maxTokensPerQuotedPrice = 1_000_000_000_000
 func (p *Price) Rates() (bulkhead.Rates, error) {
 	t, bad := p.parseRates()
 	if bad != nil {
-		return t, fmt.Errorf("price of %s/%s: %s: %s", p.Provider, p.Model, bad[0].class, bad[0].reason)
+		return t, fmt.Errorf("price of %s/%s: %s: %s", p.Provider, p.Model, bad[0].usageClassName, bad[0].reason)
 	}
 	return t, nil
 }
 
 // priceError describes an invalid field of a Price.
-type priceError struct{ class, reason string }
+type priceError struct{ usageClassName, reason string }
 
-// classPrices returns the price of each usage class (input, output, cache read and so on) as the text in
+// priceTextsByUsageClass returns the price of each usage class (input, output, cache read and so on) as the text in
 // the manifest, indexed by bulkhead.Class. Omitted prices are nil.
-func (p *Price) classPrices() [bulkhead.NumClasses]*string {
+func (p *Price) priceTextsByUsageClass() [bulkhead.NumClasses]*string {
 	return [...]*string{
 		&p.Input, p.CacheRead, p.CacheWrite, &p.Output, p.Reasoning,
 		p.CacheWriteHour, p.AudioInput, p.ImageInput, p.AudioOutput, p.ImageOutput,
@@ -43,7 +43,7 @@ func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
 	if p.Per < 1 || p.Per > maxTokensPerQuotedPrice {
 		return t, []priceError{{"per", fmt.Sprintf("must be between 1 and %d tokens", int64(maxTokensPerQuotedPrice))}}
 	}
-	for i, text := range p.classPrices() {
+	for i, text := range p.priceTextsByUsageClass() {
 		c, per := bulkhead.Class(i), p.Per
 		if c.Kind() == bulkhead.NonTokenUnits {
 			per = 1

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-const maxPrices = 100_000
+const maxPricesPerPriceBook = 100_000
 
 // DefaultPriceBook is the name that a price book must have to take effect.
 const DefaultPriceBook = "default"
@@ -80,8 +80,8 @@ func (b *PriceBook) check(c *objectChecker) {
 	if len(b.Currency) != 3 || strings.Trim(b.Currency, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 		c.addProblem("spec.currency", fmt.Sprintf("%.40q is not an ISO 4217 code such as USD", b.Currency))
 	}
-	if len(b.Prices) > maxPrices {
-		c.addProblem("spec.prices", fmt.Sprintf("more than %d prices", maxPrices))
+	if len(b.Prices) > maxPricesPerPriceBook {
+		c.addProblem("spec.prices", fmt.Sprintf("more than %d prices", maxPricesPerPriceBook))
 		return
 	}
 	for i, p := range b.Prices {
@@ -90,7 +90,7 @@ func (b *PriceBook) check(c *objectChecker) {
 		c.checkName(field+".model", p.Model, bulkhead.ValidUpstreamModel, "use the provider's model name")
 		_, bad := p.parseRates()
 		for _, e := range bad {
-			c.addProblem(field+"."+e.class, e.reason)
+			c.addProblem(field+"."+e.usageClassName, e.reason)
 		}
 	}
 	b.checkPriceOverlapsAndGaps(c)

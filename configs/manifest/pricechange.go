@@ -48,10 +48,10 @@ func (p *Price) Conditions() string {
 // in older that has the same conditions and an overlapping validity period. A class that has the
 // price of its fallback class in both price books is not listed separately.
 func ComparePrices(older, newer *PriceBook) (out []PriceChange) {
-	oldLines := map[modelKey][]priceEntry{}
+	oldLines := map[providerModelKey][]priceEntry{}
 	for i, p := range older.Prices {
 		l, _ := older.entryAt(i) // cannot fail for a valid price book
-		key := modelKey{p.Provider, p.Model}
+		key := providerModelKey{p.Provider, p.Model}
 		oldLines[key] = append(oldLines[key], l)
 	}
 
@@ -59,7 +59,7 @@ func ComparePrices(older, newer *PriceBook) (out []PriceChange) {
 	for i, p := range newer.Prices {
 		var before *Price
 		l, _ := newer.entryAt(i)
-		for _, old := range oldLines[modelKey{p.Provider, p.Model}] {
+		for _, old := range oldLines[providerModelKey{p.Provider, p.Model}] {
 			if l.overlaps(old) {
 				before = old.Price
 				matched[old.index] = true

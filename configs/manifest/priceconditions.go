@@ -15,11 +15,11 @@ var serviceTiers = [...]string{"batch", "fast", "flex", "priority", "scale", "us
 // Validity returns the half-open interval [from, until) in which the price applies, in Unix
 // milliseconds. An omitted bound is returned as the smallest or largest int64.
 func (p *Price) Validity() (from, until int64, err error) {
-	from, err = parseValidityBound(p.From, math.MinInt64)
+	from, err = parsePriceValidityTime(p.From, math.MinInt64)
 	if err != nil {
 		return 0, 0, err
 	}
-	until, err = parseValidityBound(p.Until, math.MaxInt64)
+	until, err = parsePriceValidityTime(p.Until, math.MaxInt64)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -29,8 +29,8 @@ func (p *Price) Validity() (from, until int64, err error) {
 	return from, until, nil
 }
 
-// parseValidityBound converts a date or an RFC 3339 time to Unix milliseconds. It returns fallback for "".
-func parseValidityBound(text string, fallback int64) (int64, error) {
+// parsePriceValidityTime converts a date or an RFC 3339 time to Unix milliseconds. It returns fallback for "".
+func parsePriceValidityTime(text string, fallback int64) (int64, error) {
 	if text == "" {
 		return fallback, nil
 	}
@@ -42,8 +42,8 @@ func parseValidityBound(text string, fallback int64) (int64, error) {
 	return 0, fmt.Errorf("%.40q is neither a day such as 2026-03-01 nor a time such as 2026-03-01T12:00:00Z", text)
 }
 
-// modelKey identifies a provider's model in a price book.
-type modelKey struct{ provider, model string }
+// providerModelKey identifies a provider's model in a price book.
+type providerModelKey struct{ provider, model string }
 
 // maxPricesPerModel is the maximum number of prices that one model can have in a price book.
 const maxPricesPerModel = 256
@@ -69,10 +69,10 @@ func (l priceEntry) overlaps(o priceEntry) bool {
 // checkPriceOverlapsAndGaps verifies that exactly one price applies to each request for a priced model. Prices must not
 // overlap, and at any time every service tier must have a price for every prompt length threshold.
 func (b *PriceBook) checkPriceOverlapsAndGaps(c *objectChecker) {
-	models := map[modelKey][]priceEntry{}
+	models := map[providerModelKey][]priceEntry{}
 	for i, p := range b.Prices {
 		field := fmt.Sprintf("spec.prices[%d]", i)
-		key := modelKey{p.Provider, p.Model}
+		key := providerModelKey{p.Provider, p.Model}
 		l, err := b.entryAt(i)
 		j := slices.IndexFunc(models[key], l.overlaps)
 		switch {

@@ -56,7 +56,7 @@ func (p *Project) check(c *objectChecker) {
 		}
 		c.checkEnvironment(field, e)
 	}
-	c.checkText("spec.cost_center", p.CostCenter, maxTagLength)
+	c.checkText("spec.cost_center", p.CostCenter, maxCostCenterOrServiceNameLength)
 	c.checkLimits("spec.limits", p.Limits)
 }
 

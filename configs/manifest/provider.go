@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	maxProviderOptions = 32
-	maxListLength      = 256
-	MaxSealed          = 64 << 10 // maximum size of an encrypted credential in bytes
-	maxTimeout         = time.Hour
+	maxProviderOptions     = 32
+	maxNameListLength      = 256
+	MaxSealed              = 64 << 10 // maximum size of an encrypted credential in bytes
+	maxConfigurableTimeout = time.Hour
 )
 
 // Provider is an upstream service.
@@ -90,8 +90,8 @@ func (p *Provider) check(c *objectChecker) {
 	} else if p.Adapter != "echo" && p.Preset == "" {
 		c.addProblem("spec.base_url", "is missing; it can be omitted only for presets and the echo adapter")
 	}
-	if len(p.Models) > maxListLength {
-		c.addProblem("spec.models", fmt.Sprintf("more than %d models", maxListLength))
+	if len(p.Models) > maxNameListLength {
+		c.addProblem("spec.models", fmt.Sprintf("more than %d models", maxNameListLength))
 	}
 	for i, m := range p.Models {
 		field := fmt.Sprintf("spec.models[%d]", i)
@@ -128,7 +128,7 @@ func (p *Provider) checkConnection(c *objectChecker) {
 	if len(p.ServerName) > 253 || strings.ContainsAny(p.ServerName, "/: ") {
 		c.addProblem("spec.server_name", "must be a host name")
 	}
-	c.checkOptionalDuration("spec.timeout", p.Timeout, time.Millisecond, maxTimeout)
+	c.checkOptionalDuration("spec.timeout", p.Timeout, time.Millisecond, maxConfigurableTimeout)
 	c.checkCredential(p.Credential)
 }
 

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	maxTargets         = 16
-	maxTargetWeight    = 1_000_000
-	maxRouteMapEntries = 32
-	maxParameterBytes  = 16 << 10 // size of the value of one request parameter that a route sets
+	maxTargetsPerRoute            = 16
+	maxTargetWeight               = 1_000_000
+	maxEntriesPerRouteMapField    = 32
+	maxRequestParameterValueBytes = 16 << 10 // size of the value of one request parameter that a route sets
 )
 
 // The values of Route.Order.
@@ -78,16 +78,16 @@ func (r *Route) Summary() string {
 }
 
 func (r *Route) check(c *objectChecker) {
-	if len(r.Targets) == 0 || len(r.Targets) > maxTargets {
-		c.addProblem("spec.targets", fmt.Sprintf("must have 1 to %d targets", maxTargets))
+	if len(r.Targets) == 0 || len(r.Targets) > maxTargetsPerRoute {
+		c.addProblem("spec.targets", fmt.Sprintf("must have 1 to %d targets", maxTargetsPerRoute))
 	}
 	if !slices.Contains([]string{"", Ordered, Weighted, Fastest}, r.Order) {
 		c.addProblem("spec.order", fmt.Sprintf("%.40q is not an order; use %s, %s or %s", r.Order, Ordered, Weighted, Fastest))
 	}
-	c.checkOptionalDuration("spec.max_latency", r.MaxLatency, time.Millisecond, maxTimeout)
-	c.checkOptionalDuration("spec.max_ttft", r.MaxTTFT, time.Millisecond, maxTimeout)
-	c.checkRouteMapField("spec.parameters", r.Parameters, validParameter, "values must have at most 16 KiB")
-	c.checkRouteMapField("spec.permissions", r.Permissions, validPermission,
+	c.checkOptionalDuration("spec.max_latency", r.MaxLatency, time.Millisecond, maxConfigurableTimeout)
+	c.checkOptionalDuration("spec.max_ttft", r.MaxTTFT, time.Millisecond, maxConfigurableTimeout)
+	c.checkRouteMapField("spec.parameters", r.Parameters, validRequestParameterSize, "values must have at most 16 KiB")
+	c.checkRouteMapField("spec.permissions", r.Permissions, validRoutePermission,
 		"values must be allow, strip or refuse (media_urls cannot be stripped)")
 	for i, t := range r.Targets {
 		field := fmt.Sprintf("spec.targets[%d]", i)
@@ -102,9 +102,11 @@ func (r *Route) check(c *objectChecker) {
 	}
 }
 
-func validParameter(_, value string) bool { return len(value) <= maxParameterBytes }
+func validRequestParameterSize(_, value string) bool {
+	return len(value) <= maxRequestParameterValueBytes
+}
 
-func validPermission(name, value string) bool {
+func validRoutePermission(name, value string) bool {
 	if value == Strip {
 		return name != MediaURLs
 	}
@@ -115,8 +117,8 @@ func validPermission(name, value string) bool {
 // too large, and valid must accept each entry. requirement describes a valid entry for the error
 // message.
 func (c *objectChecker) checkRouteMapField(field string, m map[string]string, valid func(k, v string) bool, requirement string) {
-	if len(m) > maxRouteMapEntries {
-		c.addProblem(field, fmt.Sprintf("more than %d entries", maxRouteMapEntries))
+	if len(m) > maxEntriesPerRouteMapField {
+		c.addProblem(field, fmt.Sprintf("more than %d entries", maxEntriesPerRouteMapField))
 	}
 	for k, v := range m {
 		if k == "" || len(k) > 64 || !valid(k, v) {

@@ -12,39 +12,39 @@ import (
 func (o Object) Since() uint32 {
 	level := o.Kind.Since()
 	if o.Spec != nil {
-		level = max(level, featureLevelOfValue(reflect.ValueOf(o.Spec)))
+		level = max(level, clusterVersionRequiredByValue(reflect.ValueOf(o.Spec)))
 	}
 	return level
 }
 
-// featureLevelOfValue returns the cluster feature level (schema version) that v requires: the highest number in
+// clusterVersionRequiredByValue returns the cluster feature level (schema version) that v requires: the highest number in
 // the `since` struct tags of the fields that are set in v, at any depth.
-func featureLevelOfValue(v reflect.Value) (level uint32) {
+func clusterVersionRequiredByValue(v reflect.Value) (level uint32) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			return featureLevelOfValue(v.Elem())
+			return clusterVersionRequiredByValue(v.Elem())
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			level = max(level, featureLevelOfValue(v.Index(i)))
+			level = max(level, clusterVersionRequiredByValue(v.Index(i)))
 		}
 	case reflect.Map:
 		for _, value := range v.Seq2() {
-			level = max(level, featureLevelOfValue(value))
+			level = max(level, clusterVersionRequiredByValue(value))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() && !v.Field(i).IsZero() {
-				level = max(level, featureLevelOfField(f), featureLevelOfValue(v.Field(i)))
+				level = max(level, clusterVersionRequiredByField(f), clusterVersionRequiredByValue(v.Field(i)))
 			}
 		}
 	}
 	return level
 }
 
-// featureLevelOfField returns the feature level in a field's `since` tag, or 0 if it has none.
-func featureLevelOfField(f reflect.StructField) uint32 {
+// clusterVersionRequiredByField returns the feature level in a field's `since` tag, or 0 if it has none.
+func clusterVersionRequiredByField(f reflect.StructField) uint32 {
 	n, _ := strconv.ParseUint(f.Tag.Get("since"), 10, 32)
 	return uint32(n)
 }
@@ -52,21 +52,21 @@ func featureLevelOfField(f reflect.StructField) uint32 {
 // MaxLevel returns the highest cluster feature level (schema version) that any manifest kind or field requires.
 func MaxLevel() (level uint32) {
 	for _, row := range kindTable {
-		level = max(level, row.since, featureLevelOfType(reflect.TypeOf(row.spec)))
+		level = max(level, row.since, clusterVersionRequiredByType(reflect.TypeOf(row.spec)))
 	}
 	return level
 }
 
-// featureLevelOfType returns the highest cluster feature level (schema version) in the `since` struct tags of
+// clusterVersionRequiredByType returns the highest cluster feature level (schema version) in the `since` struct tags of
 // the fields of t, at any depth.
-func featureLevelOfType(t reflect.Type) (level uint32) {
+func clusterVersionRequiredByType(t reflect.Type) (level uint32) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
-		return featureLevelOfType(t.Elem())
+		return clusterVersionRequiredByType(t.Elem())
 	case reflect.Struct:
 		for i := range t.NumField() {
 			if f := t.Field(i); f.IsExported() {
-				level = max(level, featureLevelOfField(f), featureLevelOfType(f.Type))
+				level = max(level, clusterVersionRequiredByField(f), clusterVersionRequiredByType(f.Type))
 			}
 		}
 	}

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	maxSliceCPUCores    = 1024    // most CPU cores that a tenant may reserve for one model server
-	maxSliceMemoryBytes = 1 << 44 // most host memory that a tenant may reserve for one model server
-	minSliceMemoryBytes = 64 << 20
+	maxReservedCPUCores    = 1024    // most CPU cores that a tenant may reserve for one model server
+	maxReservedMemoryBytes = 1 << 44 // most host memory that a tenant may reserve for one model server
+	minReservedMemoryBytes = 64 << 20
 )
 
 // SliceClaim is a tenant's request for a share of a node on which one model server runs.
@@ -58,20 +58,20 @@ func (s *SliceClaim) check(c *objectChecker) {
 	if selectors > 1 {
 		c.addProblem("spec", "must have at most one of profile, vram and gpu")
 	}
-	if len(s.Profile) > maxTagLength || !containsOnly(s.Profile, "abcdefghijklmnopqrstuvwxyz0123456789.+-") {
+	if len(s.Profile) > maxCostCenterOrServiceNameLength || !containsOnly(s.Profile, "abcdefghijklmnopqrstuvwxyz0123456789.+-") {
 		c.addProblem("spec.profile", "must be the name of a MIG profile, such as 1g.18gb; see bulkhead gpu list")
 	}
 	if s.VRAM != "" {
-		c.checkSize("spec.vram", s.VRAM, 1, maxSliceMemoryBytes)
+		c.checkSize("spec.vram", s.VRAM, 1, maxReservedMemoryBytes)
 	}
 	if s.GPU != "" && s.GPU != "whole" {
 		c.addProblem("spec.gpu", fmt.Sprintf(`%.40q is not valid; use "whole", or set profile or vram instead`, s.GPU))
 	}
-	if s.CPU < 0 || s.CPU > maxSliceCPUCores {
-		c.addProblem("spec.cpu", fmt.Sprintf("must be between 1 and %d cores", maxSliceCPUCores))
+	if s.CPU < 0 || s.CPU > maxReservedCPUCores {
+		c.addProblem("spec.cpu", fmt.Sprintf("must be between 1 and %d cores", maxReservedCPUCores))
 	}
 	if s.Memory != "" {
-		c.checkSize("spec.memory", s.Memory, minSliceMemoryBytes, maxSliceMemoryBytes)
+		c.checkSize("spec.memory", s.Memory, minReservedMemoryBytes, maxReservedMemoryBytes)
 	}
 	if s.ExclusiveGPU && !s.HasGPU() {
 		c.addProblem("spec.exclusive_gpu", "the slice has no GPU")

@@ -61,11 +61,11 @@ const maxInputToOutputPriceRatio = 20
 
 // linter holds an index of a set of objects and the warnings found so far.
 type linter struct {
-	limits        map[Ref]*Limits            // limits of tenants and projects
-	pricedModels  map[pricedModel]bool       // models that have a price in a price book that is in effect
-	providerNames map[string]bool            // names of all providers and hosted models
-	hasProdLimit  map[bulkhead.TenantID]bool // by tenant ("" is the platform): a policy limits the prod environment
-	warnings      []Problem
+	limitsByTenantOrProject map[Ref]*Limits            // limits of tenants and projects
+	pricedModels            map[pricedModel]bool       // models that have a price in a price book that is in effect
+	providerNames           map[string]bool            // names of all providers and hosted models
+	hasProdLimit            map[bulkhead.TenantID]bool // by tenant ("" is the platform): a policy limits the prod environment
+	warnings                []Problem
 }
 
 // pricedModel identifies a model in the price book of a tenant, or of the platform if tenant is empty.
@@ -76,19 +76,19 @@ type pricedModel struct {
 
 func newLinter(objects []Object) *linter {
 	l := &linter{
-		limits:        map[Ref]*Limits{},
-		pricedModels:  map[pricedModel]bool{},
-		providerNames: map[string]bool{},
-		hasProdLimit:  map[bulkhead.TenantID]bool{},
+		limitsByTenantOrProject: map[Ref]*Limits{},
+		pricedModels:            map[pricedModel]bool{},
+		providerNames:           map[string]bool{},
+		hasProdLimit:            map[bulkhead.TenantID]bool{},
 	}
 	for _, o := range objects {
 		switch s := o.Spec.(type) {
 		case *Provider, *Model:
 			l.providerNames[o.Name] = true
 		case *Tenant:
-			l.limits[o.Ref] = s.Limits
+			l.limitsByTenantOrProject[o.Ref] = s.Limits
 		case *Project:
-			l.limits[o.Ref] = s.Limits
+			l.limitsByTenantOrProject[o.Ref] = s.Limits
 		case *PriceBook:
 			if o.Name != DefaultPriceBook {
 				continue
@@ -117,11 +117,11 @@ func (l *linter) lint(o Object) {
 		l.lintPrices(o.Ref, s.Prices)
 	case *Provider:
 		for _, model := range s.Models {
-			l.warnIfUnpriced(o.Ref, "spec.models", o.Name, model)
+			l.warnIfModelHasNoPrice(o.Ref, "spec.models", o.Name, model)
 		}
 	case *Route:
 		for _, t := range s.Targets {
-			l.warnIfUnpriced(o.Ref, "spec.targets", t.Provider, t.Model)
+			l.warnIfModelHasNoPrice(o.Ref, "spec.targets", t.Provider, t.Model)
 		}
 	case *ServiceAccount:
 		project := Ref{Kind: KindProject, Tenant: o.Tenant, Name: o.Project}
@@ -134,7 +134,7 @@ func (l *linter) lint(o Object) {
 
 		prod, hasProd := s.Environments["prod"]
 		limitedByPolicy := l.hasProdLimit[""] || l.hasProdLimit[o.Tenant]
-		limitCount := len(prod.Limits.Values()) + len(s.Limits.Values()) + len(l.limits[tenant].Values())
+		limitCount := len(prod.Limits.Values()) + len(s.Limits.Values()) + len(l.limitsByTenantOrProject[tenant].Values())
 		if hasProd && !limitedByPolicy && limitCount == 0 {
 			l.warn(o.Ref, "spec.environments.prod", "has no limit, and neither has its project or tenant")
 		}
@@ -158,9 +158,9 @@ func (l *linter) lintPrices(ref Ref, prices []Price) {
 	}
 }
 
-// warnIfUnpriced warns if the model has no price although the tenant of ref has a budget.
-func (l *linter) warnIfUnpriced(ref Ref, field, provider, model string) {
-	limits := l.limits[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Values()
+// warnIfModelHasNoPrice warns if the model has no price although the tenant of ref has a budget.
+func (l *linter) warnIfModelHasNoPrice(ref Ref, field, provider, model string) {
+	limits := l.limitsByTenantOrProject[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Values()
 	hasBudget := limits["daily.cost"] > 0 || limits["monthly.cost"] > 0
 	hasPrice := l.pricedModels[pricedModel{ref.Tenant, provider, model}] || l.pricedModels[pricedModel{"", provider, model}]
 	if hasBudget && !hasPrice && model != "*" {
@@ -173,7 +173,7 @@ func (l *linter) warnIfUnpriced(ref Ref, field, provider, model string) {
 func (l *linter) warnIfLimitExceedsParentLimit(ref Ref, fieldPrefix string, limits *Limits, parents ...Ref) {
 	for name, value := range limits.Values() {
 		for _, parent := range parents {
-			parentValue, ok := l.limits[parent].Values()[name]
+			parentValue, ok := l.limitsByTenantOrProject[parent].Values()[name]
 			if ok && value > parentValue {
 				l.warn(ref, fieldPrefix+name, fmt.Sprintf("%s has no effect: the limit of %s is %s",
 					formatLimit(name, value), parent, formatLimit(name, parentValue)))

@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestWarningsReportLikelyMistakes(t *testing.T) {
+func TestValidButLikelyMistakenManifestSettingsCauseWarnings(t *testing.T) {
 	n := func(v int64) *int64 { return &v }
 	all := func(v int64) *manifest.Limits {
 		w := func() *manifest.Window {

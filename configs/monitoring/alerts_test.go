@@ -23,7 +23,7 @@ func readFile(t *testing.T, file string) string {
 }
 
 // The alert rules, the runbook and the promtool tests must list the same alerts.
-func TestAlertsHaveRunbookAndTest(t *testing.T) {
+func TestEveryPrometheusAlertHasRunbookEntryAndPromtoolTest(t *testing.T) {
 	names := func(file, pattern string) (found []string) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(readFile(t, file), -1) {
 			found = append(found, m[1])

@@ -18,8 +18,8 @@ import (
 
 var updateGolden = flag.Bool("update", false, "regenerate board.json")
 
-// tenantSelector is the label selector for the tenants that are selected in the dashboard.
-const tenantSelector = `{tenant=~"$tenant"}`
+// tenantLabelSelector is the label selector for the tenants that are selected in the dashboard.
+const tenantLabelSelector = `{tenant=~"$tenant"}`
 
 func rateQuery(series, by string) string {
 	return fmt.Sprintf("sum by (%s) (rate(%s[$__rate_interval]))", by, series)
@@ -34,22 +34,22 @@ func topTenQuery(expr string) string { return "topk(10, " + expr + ")" }
 // panels lists the dashboard's panels, three per line. An entry without a query starts a new row.
 var panels = []struct{ title, unit, legend, query string }{
 	{title: "Requests"},
-	{"Requests by outcome", "reqps", "{{outcome}}", rateQuery("bulkhead_usage_requests_total"+tenantSelector, "outcome")},
-	{"Requests by tenant", "reqps", "{{tenant}}", topTenQuery(rateQuery("bulkhead_gateway_requests_total"+tenantSelector, "tenant"))},
-	{"Errors", "percentunit", "{{tenant}}", topTenQuery(rateQuery("bulkhead_gateway_errors_total"+tenantSelector, "tenant") + " / " + rateQuery("bulkhead_gateway_requests_total"+tenantSelector, "tenant"))},
-	{"Duration, median", "s", "{{tenant}}", topTenQuery(quantileQuery(0.5, "bulkhead_gateway_request_duration_seconds_bucket"+tenantSelector, "tenant"))},
-	{exemplarPanelTitle, "s", "{{tenant}}", topTenQuery(quantileQuery(0.99, "bulkhead_gateway_request_duration_seconds_bucket"+tenantSelector, "tenant"))},
-	{"In flight", "short", "{{tenant}}", topTenQuery("sum by (tenant) (bulkhead_gateway_in_flight" + tenantSelector + ")")},
+	{"Requests by outcome", "reqps", "{{outcome}}", rateQuery("bulkhead_usage_requests_total"+tenantLabelSelector, "outcome")},
+	{"Requests by tenant", "reqps", "{{tenant}}", topTenQuery(rateQuery("bulkhead_gateway_requests_total"+tenantLabelSelector, "tenant"))},
+	{"Errors", "percentunit", "{{tenant}}", topTenQuery(rateQuery("bulkhead_gateway_errors_total"+tenantLabelSelector, "tenant") + " / " + rateQuery("bulkhead_gateway_requests_total"+tenantLabelSelector, "tenant"))},
+	{"Duration, median", "s", "{{tenant}}", topTenQuery(quantileQuery(0.5, "bulkhead_gateway_request_duration_seconds_bucket"+tenantLabelSelector, "tenant"))},
+	{exemplarPanelTitle, "s", "{{tenant}}", topTenQuery(quantileQuery(0.99, "bulkhead_gateway_request_duration_seconds_bucket"+tenantLabelSelector, "tenant"))},
+	{"In flight", "short", "{{tenant}}", topTenQuery("sum by (tenant) (bulkhead_gateway_in_flight" + tenantLabelSelector + ")")},
 	{title: "Cost"},
-	{"Estimated cost per hour", "short", "{{tenant}}, {{currency}}", topTenQuery("3600 * " + rateQuery("bulkhead_usage_cost_units_total"+tenantSelector, "tenant, currency"))},
-	{"Tokens per second", "short", "{{meter}}", rateQuery("bulkhead_usage_tokens_total"+tenantSelector, "meter")},
-	{"Highest limit utilization", "percentunit", "{{tenant}}", topTenQuery("max by (tenant) (bulkhead_limit_used_ratio" + tenantSelector + ")")},
+	{"Estimated cost per hour", "short", "{{tenant}}, {{currency}}", topTenQuery("3600 * " + rateQuery("bulkhead_usage_cost_units_total"+tenantLabelSelector, "tenant, currency"))},
+	{"Tokens per second", "short", "{{meter}}", rateQuery("bulkhead_usage_tokens_total"+tenantLabelSelector, "meter")},
+	{"Highest limit utilization", "percentunit", "{{tenant}}", topTenQuery("max by (tenant) (bulkhead_limit_used_ratio" + tenantLabelSelector + ")")},
 	{title: "Providers (all tenants)"},
 	{"First token, p95", "s", "{{provider}}/{{gen_ai_request_model}}", quantileQuery(0.95, "gen_ai_server_time_to_first_token_seconds_bucket", "provider, gen_ai_request_model")},
 	{"Attempt, p95", "s", "{{provider}}/{{gen_ai_request_model}}", quantileQuery(0.95, "gen_ai_client_operation_duration_seconds_bucket", "provider, gen_ai_request_model")},
 	{"Failed attempts", "reqps", "{{provider}}: {{error_type}}", rateQuery(`gen_ai_client_operation_duration_seconds_count{error_type!=""}`, "provider, error_type")},
 	{title: "Nodes"},
-	{"Workers", "short", "{{state}}", "sum by (state) (bulkhead_worker_state" + tenantSelector + ")"},
+	{"Workers", "short", "{{state}}", "sum by (state) (bulkhead_worker_state" + tenantLabelSelector + ")"},
 	{"Supervisor's CPU", "percentunit", "{{instance}}", rateQuery(`process_cpu_seconds_total{job="bulkhead"}`, "instance")},
 	{"Supervisor's memory", "bytes", "{{instance}}", `process_resident_memory_bytes{job="bulkhead"}`},
 	{title: "Cluster"},

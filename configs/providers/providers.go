@@ -107,7 +107,7 @@ func Effective(p *manifest.Provider) manifest.Provider {
 
 // WithModelDefaults returns the route target t with its omitted fields filled in from the built-in model
 // list (the preset) of the provider p.
-// The model's output limit is used only if it is below defaultMaxOutput, because each request
+// The model's output limit is used only if it is below defaultMaxOutputTokens, because each request
 // reserves the cost of the target's maximum output.
 func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target {
 	for _, m := range presetsByName()[p.Preset].Models {
@@ -115,7 +115,7 @@ func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target 
 			continue
 		}
 		t.Context = cmp.Or(t.Context, m.Context)
-		if m.MaxOutput < defaultMaxOutput {
+		if m.MaxOutput < defaultMaxOutputTokens {
 			t.MaxOutput = cmp.Or(t.MaxOutput, m.MaxOutput)
 		}
 		for capability, feature := range map[string]string{"tools": "tools", "images": "vision"} {
@@ -127,5 +127,5 @@ func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target 
 	return t
 }
 
-// defaultMaxOutput is the default of manifest.Target.MaxOutput, in tokens.
-const defaultMaxOutput = 16384
+// defaultMaxOutputTokens is the default of manifest.Target.MaxOutput, in tokens.
+const defaultMaxOutputTokens = 16384

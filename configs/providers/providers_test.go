@@ -18,35 +18,35 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// placeholderValues fills in the placeholders of a preset's base URL.
-var placeholderValues = strings.NewReplacer("{resource}", "bank", "{region}", "eu-west-1", "{project}", "p-1", "{host}", "gpu1", "{workspace}", "dbc-1.cloud.databricks.com")
+// baseURLPlaceholderReplacer fills in the placeholders of a preset's base URL.
+var baseURLPlaceholderReplacer = strings.NewReplacer("{resource}", "bank", "{region}", "eu-west-1", "{project}", "p-1", "{host}", "gpu1", "{workspace}", "dbc-1.cloud.databricks.com")
 
 // Every preset (the built-in settings for a known provider) must cite the source of its data and yield a
 // valid Provider manifest.
-func TestEveryPresetIsValid(t *testing.T) {
+func TestEveryBuiltInProviderPresetIsValid(t *testing.T) {
 	for _, p := range Presets() {
 		t.Run(p.Name, func(t *testing.T) {
 			text, err := os.ReadFile(p.Name + ".yaml")
 			if err != nil || !strings.HasPrefix(string(text), "# Source: https://") {
 				t.Errorf("its first line must name the source: %v", err)
 			}
-			address := placeholderValues.Replace(p.BaseURL)
+			address := baseURLPlaceholderReplacer.Replace(p.BaseURL)
 			if u, err := url.Parse(address); err != nil || u.Host == "" || strings.ContainsAny(address, "{}") {
 				t.Errorf("base_url %q is none, even as %q", p.BaseURL, address)
 			}
 			spec := &manifest.Provider{Preset: p.Name}
 			if address != p.BaseURL {
-				if problems := Check(asObjects(spec)); len(problems) != 1 || problems[0].Reason != "is missing; use the form "+p.BaseURL {
+				if problems := Check(providerAsManifestObjects(spec)); len(problems) != 1 || problems[0].Reason != "is missing; use the form "+p.BaseURL {
 					t.Errorf("without its address: %v", problems)
 				}
 				spec.BaseURL = address
 			}
-			if problems := append(asObjects(spec)[0].Check(), Check(asObjects(spec))...); len(problems) > 0 {
+			if problems := append(providerAsManifestObjects(spec)[0].Check(), Check(providerAsManifestObjects(spec))...); len(problems) > 0 {
 				t.Errorf("a provider of it is refused: %v", problems)
 			}
 			full := Effective(spec)
 			full.Preset = ""
-			if problems := append(asObjects(&full)[0].Check(), Check(asObjects(&full))...); len(problems) > 0 {
+			if problems := append(providerAsManifestObjects(&full)[0].Check(), Check(providerAsManifestObjects(&full))...); len(problems) > 0 {
 				t.Errorf("written out it is refused: %v", problems)
 			}
 			if !manifest.LinkedIn(p.Adapter) {
@@ -69,8 +69,8 @@ func TestEveryPresetIsValid(t *testing.T) {
 	}
 }
 
-// asObjects wraps a provider spec in a list with one object.
-func asObjects(p *manifest.Provider) []manifest.Object {
+// providerAsManifestObjects wraps a provider spec in a list with one object.
+func providerAsManifestObjects(p *manifest.Provider) []manifest.Object {
 	return []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "p"}, Spec: p}}
 }
 
@@ -134,7 +134,7 @@ func TestMisspelledPresetOrOptionErrorSuggestsSimilarName(t *testing.T) {
 		"": {Adapter: "special", BaseURL: "http://x", Options: map[string]string{"any": "x"}},
 	} {
 		got := ""
-		for _, problem := range Check(asObjects(p)) {
+		for _, problem := range Check(providerAsManifestObjects(p)) {
 			got += problem.Field + ": " + problem.Reason
 		}
 		if got != want {

@@ -34,10 +34,10 @@ type Client struct {
 	log           *zap.Logger
 	callSemaphore chan struct{} // holds a token while a call runs, so that calls run one at a time
 
-	mu                  sync.Mutex
-	stuckProcesses      int           // number of agent processes that hang in the kernel despite SIGKILL
-	highestFencingToken uint64        // highest fencing token so far; calls with a lower one are rejected
-	lastInventory       gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
+	mu                     sync.Mutex
+	unkillableProcessCount int           // number of agent processes that hang in the kernel despite SIGKILL
+	highestFencingToken    uint64        // highest fencing token so far; calls with a lower one are rejected
+	lastInventory          gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
 }
 
 // Start opens the agent program and probes the driver once. The error wraps gpu.ErrAbsent if the
@@ -120,7 +120,7 @@ func (c *Client) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	}
 	for _, device := range inv.GPUs {
 		for _, in := range device.Instances {
-			if err := checkDevices(in); err != nil {
+			if err := checkOnlyNVIDIADeviceFiles(in); err != nil {
 				return gpu.Inventory{}, err
 			}
 		}
@@ -151,7 +151,7 @@ func (c *Client) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64)
 	if in.ID != p.ID || in.Start != p.Start || in.Size != p.Size || in.UUID == "" {
 		return in, fmt.Errorf("asked for profile %d at %d:%d, got %+v", p.ID, p.Start, p.Size, in)
 	}
-	return in, checkDevices(in)
+	return in, checkOnlyNVIDIADeviceFiles(in)
 }
 
 // Remove implements gpu.Driver.
@@ -185,9 +185,9 @@ func (c *Client) advanceFencingToken(fence uint64) error {
 	return nil
 }
 
-// checkDevices verifies that an instance names only NVIDIA device files, because they are mounted
+// checkOnlyNVIDIADeviceFiles verifies that an instance names only NVIDIA device files, because they are mounted
 // into a model server's sandbox.
-func checkDevices(in gpu.Instance) error {
+func checkOnlyNVIDIADeviceFiles(in gpu.Instance) error {
 	for _, path := range in.Devices {
 		if !strings.HasPrefix(path, "/dev/nvidia") || path != filepath.Clean(path) {
 			return fmt.Errorf("instance %s has %q among its devices", in.UUID, path)

@@ -29,7 +29,7 @@ func runConformance(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Si
 		{"an older binding", false, (*driverFixture).testStaleFencingToken},
 		{"cancelled", false, (*driverFixture).testCanceledContext},
 		{"half an instance", true, (*driverFixture).testGPUInstanceWithoutComputeInstance},
-		{"a response is lost", true, (*driverFixture).testLostResponse},
+		{"a response is lost", true, (*driverFixture).testResponseLostAfterMIGChange},
 		{"in use", true, (*driverFixture).testInstanceInUse},
 		{"reboot", true, (*driverFixture).testReboot},
 		{"without the right", true, (*driverFixture).testPermissionDenied},

@@ -27,7 +27,7 @@ func (b *driverFixture) testGPUInstanceWithoutComputeInstance() {
 	b.wantInstances()
 }
 
-func (b *driverFixture) testLostResponse() {
+func (b *driverFixture) testResponseLostAfterMIGChange() {
 	p := b.allPlacements()[0]
 	b.sim.FailNext(gputest.Respond, gpu.ErrTimeout)
 	_, err := b.driver.Ensure(b.Context(), p, 1)

@@ -59,14 +59,14 @@ func (n *nvmlClient) testUnkillableAgents() {
 	}
 	thaw := createHangingFile(n.T, n.dir)
 	n.injectFault("nvmlDeviceGetGpuInstances freeze")
-	for range maxStuckProcesses {
+	for range maxUnkillableProcesses {
 		ctx, cancel := context.WithTimeout(n.Context(), time.Second)
 		_, err := n.Inventory(ctx)
 		cancel()
 		n.wantError(err, gpu.ErrTimeout)
 	}
-	if left := n.countStuckProcesses(); left != maxStuckProcesses {
-		n.Fatalf("%d agents count as stuck, want %d", left, maxStuckProcesses)
+	if left := n.countUnkillableProcesses(); left != maxUnkillableProcesses {
+		n.Fatalf("%d agents count as stuck, want %d", left, maxUnkillableProcesses)
 	}
 	_, err := n.Inventory(n.Context())
 	n.wantError(err, gpu.ErrTimeout)
@@ -74,7 +74,7 @@ func (n *nvmlClient) testUnkillableAgents() {
 	thaw()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		_, err := n.Inventory(n.Context())
-		left := n.countStuckProcesses()
+		left := n.countUnkillableProcesses()
 		if err == nil && left == 0 {
 			break
 		}
@@ -87,8 +87,8 @@ func (n *nvmlClient) testUnkillableAgents() {
 	}
 }
 
-func (n *nvmlClient) countStuckProcesses() int {
+func (n *nvmlClient) countUnkillableProcesses() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.stuckProcesses
+	return n.unkillableProcessCount
 }

@@ -117,8 +117,8 @@ func TestNVMLDriverPassesConformanceSuiteAndSurvivesLibraryFaults(t *testing.T) 
 		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.startClient(t, r.libraryPath), nil })
 	})
 	for name, test := range map[string]func(*nvmlClient){
-		"errors": (*nvmlClient).testErrorMapping, "half an instance": (*nvmlClient).testGPUInstanceWithoutComputeInstance, "hang": (*nvmlClient).testHang, "crash": (*nvmlClient).testCrash,
-		"failed card": (*nvmlClient).testFailedGPU, "event": (*nvmlClient).testEvents, "confined": (*nvmlClient).testSandbox, "restarts": (*nvmlClient).testRestarts,
+		"errors": (*nvmlClient).testErrorMapping, "half an instance": (*nvmlClient).testGPUInstanceWithoutComputeInstance, "hang": (*nvmlClient).testHangingLibraryCall, "crash": (*nvmlClient).testCrash,
+		"failed card": (*nvmlClient).testFailedGPU, "event": (*nvmlClient).testEvents, "confined": (*nvmlClient).testSandbox, "restarts": (*nvmlClient).testRepeatedAgentStarts,
 		"stuck in the kernel": (*nvmlClient).testUnkillableAgents, "without a supervisor": (*nvmlClient).testAgentExitsWithSupervisor,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.startClient(t, r.libraryPath)) })
@@ -157,7 +157,7 @@ func TestNVMLDriverPassesConformanceSuiteAndSurvivesLibraryFaults(t *testing.T) 
 			}
 		}
 	})
-	t.Run("not linked with -z now", func(t *testing.T) { checkLazyBinding(t, r.agentPath) })
+	t.Run("not linked with -z now", func(t *testing.T) { checkNVMLSymbolsAreBoundLazily(t, r.agentPath) })
 }
 
 func (n *nvmlClient) testErrorMapping() {
@@ -202,13 +202,13 @@ func (n *nvmlClient) testGPUInstanceWithoutComputeInstance() {
 	}
 }
 
-func (n *nvmlClient) testHang() {
+func (n *nvmlClient) testHangingLibraryCall() {
 	n.injectFault("nvmlDeviceGetGpuInstances hang")
 	ctx, cancel := context.WithTimeout(n.Context(), 200*time.Millisecond)
 	defer cancel()
 	_, err := n.Inventory(ctx)
 	n.wantError(err, gpu.ErrTimeout)
-	if n.countStuckProcesses() != 0 || !strings.Contains(err.Error(), "killed") {
+	if n.countUnkillableProcesses() != 0 || !strings.Contains(err.Error(), "killed") {
 		n.Errorf("the agent that hangs was left alive: %v", err)
 	}
 	n.injectFault("")
@@ -289,7 +289,7 @@ func (n *nvmlClient) testSandbox() {
 	}
 }
 
-func (n *nvmlClient) testRestarts() {
+func (n *nvmlClient) testRepeatedAgentStarts() {
 	began := time.Now()
 	for range 100 {
 		n.listGPUs()
@@ -297,9 +297,9 @@ func (n *nvmlClient) testRestarts() {
 	n.Logf("an agent and its response: %v", time.Since(began)/100)
 }
 
-// checkLazyBinding checks that the program does not resolve NVML symbols at startup, which would fail
+// checkNVMLSymbolsAreBoundLazily checks that the program does not resolve NVML symbols at startup, which would fail
 // without a driver.
-func checkLazyBinding(t *testing.T, program string) {
+func checkNVMLSymbolsAreBoundLazily(t *testing.T, program string) {
 	f, err := elf.Open(program)
 	if err != nil {
 		t.Fatal(err)

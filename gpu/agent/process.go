@@ -19,9 +19,9 @@ import (
 const ServeCommand = "serve"
 
 const (
-	maxResponseSize   = 1 << 20         // maximum size of one response in bytes
-	killTimeout       = 5 * time.Second // wait for an agent to exit after SIGKILL; then it counts as stuck
-	maxStuckProcesses = 3               // no new agent starts while this many have survived SIGKILL
+	maxResponseSize        = 1 << 20         // maximum size of one response in bytes
+	killTimeout            = 5 * time.Second // wait for an agent to exit after SIGKILL; then it counts as stuck
+	maxUnkillableProcesses = 3               // no new agent starts while this many have survived SIGKILL
 )
 
 // driverError is an error that the driver reported, or the absence of a driver.
@@ -65,8 +65,8 @@ func (c *Client) runAgent(ctx context.Context, q request, onResponse func(respon
 func (c *Client) startProcess() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stuckProcesses >= maxStuckProcesses {
-		return nil, nil, nil, fmt.Errorf("%w: %d processes hang in it and cannot be killed", gpu.ErrTimeout, c.stuckProcesses)
+	if c.unkillableProcessCount >= maxUnkillableProcesses {
+		return nil, nil, nil, fmt.Errorf("%w: %d processes hang in it and cannot be killed", gpu.ErrTimeout, c.unkillableProcessCount)
 	}
 	cmd = &exec.Cmd{
 		// /proc/self would not work, because the child's descriptors are rearranged before exec.
@@ -129,19 +129,19 @@ func (c *Client) killProcess(cmd *exec.Cmd) string {
 		return cmd.ProcessState.String()
 	case <-time.After(killTimeout):
 	}
-	c.addStuckProcesses(1)
+	c.addToUnkillableProcessCount(1)
 	c.log.Error("a GPU agent hangs in the kernel and cannot be killed", zap.Int("pid", cmd.Process.Pid))
 	go func() {
 		<-ended
-		c.addStuckProcesses(-1)
+		c.addToUnkillableProcessCount(-1)
 	}()
 	return "hangs in the kernel"
 }
 
-// addStuckProcesses adds stuck, which may be negative, to the count of agent processes that have not
+// addToUnkillableProcessCount adds stuck, which may be negative, to the count of agent processes that have not
 // exited despite SIGKILL.
-func (c *Client) addStuckProcesses(stuck int) {
+func (c *Client) addToUnkillableProcessCount(stuck int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stuckProcesses += stuck
+	c.unkillableProcessCount += stuck
 }

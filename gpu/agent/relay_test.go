@@ -38,10 +38,10 @@ func runRelayAgent(path string) {
 	_, _ = io.Copy(driver, os.Stdin)
 }
 
-// startWithSim starts a client whose agent processes all use the GPU simulator s. The returned function
+// startClientWithGPUSimulator starts a client whose agent processes all use the GPU simulator s. The returned function
 // die kills the agent process that serves the
 // current call.
-func startWithSim(t *testing.T, s *gputest.Sim) (c *Client, die func() error) {
+func startClientWithGPUSimulator(t *testing.T, s *gputest.Sim) (c *Client, die func() error) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "agent") // the path of a socket must be short
 	if err != nil {
@@ -92,7 +92,7 @@ func startClient(t *testing.T, cfg Config) *Client {
 	return c
 }
 
-func TestSimulatorMeetsDriverContract(t *testing.T) {
+func TestGPUSimulatorPassesDriverConformanceSuite(t *testing.T) {
 	for _, model := range gputest.Models() {
 		t.Run(model, func(t *testing.T) {
 			runConformance(t, func(*testing.T) (gpu.Driver, *gputest.Sim) {
@@ -103,10 +103,10 @@ func TestSimulatorMeetsDriverContract(t *testing.T) {
 	}
 }
 
-func TestSimulatorBehindAgentMeetsDriverContract(t *testing.T) {
+func TestGPUSimulatorCalledThroughAgentProcessPassesDriverConformanceSuite(t *testing.T) {
 	runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) {
 		s := gputest.New("n1", "H200")
-		c, _ := startWithSim(t, s)
+		c, _ := startClientWithGPUSimulator(t, s)
 		return c, s
 	})
 }
@@ -115,7 +115,7 @@ func TestMIGInstanceCreationRecoversFromAgentKilledAtAnyStep(t *testing.T) {
 	for _, step := range []gputest.Step{gputest.CreateGI, gputest.CreateCI, gputest.Respond} {
 		t.Run(string(step), func(t *testing.T) {
 			s := gputest.New("n1", "H200")
-			c, die := startWithSim(t, s)
+			c, die := startClientWithGPUSimulator(t, s)
 			inv, err := c.Inventory(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -139,7 +139,7 @@ func TestMIGInstanceCreationRecoversFromAgentKilledAtAnyStep(t *testing.T) {
 
 func TestStaleFencingTokenIsRejectedEvenByANewAgentProcess(t *testing.T) {
 	s := gputest.New("n1", "H200")
-	c, _ := startWithSim(t, s)
+	c, _ := startClientWithGPUSimulator(t, s)
 	p := gpu.SlicePlacement{GPU: gputest.Devices("n1", "H200")[0].UUID, Start: 0, Size: 1}
 	if _, err := c.Ensure(t.Context(), p, 9); err != nil {
 		t.Fatal(err)
@@ -154,7 +154,7 @@ func TestStartReturnsErrAbsentIfAgentProgramIsMissing(t *testing.T) {
 	if _, err := Start(Config{Binary: filepath.Join(t.TempDir(), "bulkhead-gpu")}); !errors.Is(err, gpu.ErrAbsent) {
 		t.Errorf("no program: %v", err)
 	}
-	c, _ := startWithSim(t, gputest.New("n1", "A30"))
+	c, _ := startClientWithGPUSimulator(t, gputest.New("n1", "A30"))
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-func TestReadResponsesRejectsMalformedOutput(t *testing.T) {
+func TestMalformedOutputOfGPUAgentProcessIsRejected(t *testing.T) {
 	for _, c := range []struct{ name, in, want string }{
 		{"good", `{"inventory":{"boot":"b"}}`, ""},
 		{"none", "", "EOF"},
@@ -36,7 +36,7 @@ func TestOnlyNVIDIADeviceFilesAreAccepted(t *testing.T) {
 		"/dev/nvidia0": true, "/dev/nvidia-caps/nvidia-cap3": true,
 		"/dev/sda": false, "/etc/shadow": false, "/dev/nvidia-caps/../sda": false, "dev/nvidia0": false,
 	} {
-		if err := checkDevices(gpu.Instance{Devices: []string{"/dev/nvidiactl", path}}); (err == nil) != good {
+		if err := checkOnlyNVIDIADeviceFiles(gpu.Instance{Devices: []string{"/dev/nvidiactl", path}}); (err == nil) != good {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

@@ -20,8 +20,8 @@ var ErrNoDriver = errors.New("no NVIDIA driver: install it, or leave this out on
 
 // The driver's fixed device numbers.
 const (
-	nvidiaMajor  = 195
-	controlMinor = 255
+	nvidiaMajor    = 195
+	nvidiactlMinor = 255
 )
 
 // Host is the machine that Prepare sets up.
@@ -131,7 +131,7 @@ func (h Host) createDeviceFiles(gpus map[string]int) error {
 	}
 
 	err := h.ensureFiles("driver",
-		deviceFile{"/dev/nvidiactl", nvidiaMajor, controlMinor, 0o666, 0},
+		deviceFile{"/dev/nvidiactl", nvidiaMajor, nvidiactlMinor, 0o666, 0},
 		deviceFile{"/dev/nvidia-uvm", uvm, 0, 0o666, 0},
 		deviceFile{"/dev/nvidia-uvm-tools", uvm, 1, 0o666, 0})
 	if caps != 0 {

@@ -25,18 +25,18 @@ const (
 func (s *Sim) OnNext(at Step, do func() error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hooks[at] = append(s.hooks[at], do)
+	s.faultHooksByStep[at] = append(s.faultHooksByStep[at], do)
 }
 
 // FailNext makes the next call that reaches the step fail with err.
 func (s *Sim) FailNext(at Step, err error) { s.OnNext(at, func() error { return err }) }
 
-// runHook runs the next fault injection function that OnNext has registered for the step at, if any.
+// runFaultHook runs the next fault injection function that OnNext has registered for the step at, if any.
 // s.mu must be held and is released while the function runs.
-func (s *Sim) runHook(ctx context.Context, at Step) error {
-	if len(s.hooks[at]) > 0 {
-		do, boots := s.hooks[at][0], s.bootCount
-		s.hooks[at] = s.hooks[at][1:]
+func (s *Sim) runFaultHook(ctx context.Context, at Step) error {
+	if len(s.faultHooksByStep[at]) > 0 {
+		do, boots := s.faultHooksByStep[at][0], s.bootCount
+		s.faultHooksByStep[at] = s.faultHooksByStep[at][1:]
 		s.mu.Unlock()
 		err := do()
 		s.mu.Lock()

@@ -21,7 +21,7 @@ type Sim struct {
 	migDevicesCreated   int // number of MIG devices created so far, used in their UUIDs
 	highestFencingToken uint64
 	accessDenied        bool
-	hooks               map[Step][]func() error
+	faultHooksByStep    map[Step][]func() error
 
 	events     []gpu.Event
 	eventAdded chan struct{} // closed and replaced when an event is appended
@@ -46,15 +46,15 @@ type process struct {
 
 // simInstance is a simulated GPU instance. Its uuid is empty while it has no compute instance.
 type simInstance struct {
-	id         int // the driver's instance ID, which is reused
-	profile    gpu.Profile
-	startSlice int
-	uuid       string
+	id               int // the driver's instance ID, which is reused
+	profile          gpu.Profile
+	firstMemorySlice int
+	uuid             string
 }
 
 // New returns a simulated node with one GPU in MIG mode for each model; see [Devices].
 func New(node string, models ...string) *Sim {
-	s := &Sim{nodeID: node, hooks: map[Step][]func() error{}, eventAdded: make(chan struct{})}
+	s := &Sim{nodeID: node, faultHooksByStep: map[Step][]func() error{}, eventAdded: make(chan struct{})}
 	for _, c := range Devices(node, models...) {
 		s.gpus = append(s.gpus, &simGPU{Device: c, isAmpere: strings.HasPrefix(c.Model, "NVIDIA A")})
 	}
@@ -65,7 +65,7 @@ func New(node string, models ...string) *Sim {
 func (s *Sim) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.runHook(ctx, List); err != nil {
+	if err := s.runFaultHook(ctx, List); err != nil {
 		return gpu.Inventory{}, fmt.Errorf("list GPUs: %w", err)
 	}
 	inv := gpu.Inventory{Boot: fmt.Sprintf("%s-boot-%d", s.nodeID, s.bootCount), Driver: "580.95.05"}
@@ -95,7 +95,7 @@ func (c *simGPU) describe(denied bool) gpu.Device {
 }
 
 func (c *simGPU) describeInstance(i *simInstance) gpu.Instance {
-	out := gpu.Instance{ID: i.profile.ID, Start: i.startSlice, Size: i.profile.Size, UUID: i.uuid}
+	out := gpu.Instance{ID: i.profile.ID, Start: i.firstMemorySlice, Size: i.profile.Size, UUID: i.uuid}
 	if i.uuid != "" {
 		out.Devices = devices.InstanceFiles(c.Minor, i.id, 0)
 	}
@@ -120,7 +120,7 @@ func (s *Sim) ensureInstance(ctx context.Context, p gpu.SlicePlacement, fence ui
 	}
 	i := c.instanceAt(p)
 	if i == nil {
-		if err := s.runHook(ctx, CreateGI); err != nil {
+		if err := s.runFaultHook(ctx, CreateGI); err != nil {
 			return none, err
 		}
 		if i, err = s.createInstance(c, p); err != nil {
@@ -128,12 +128,12 @@ func (s *Sim) ensureInstance(ctx context.Context, p gpu.SlicePlacement, fence ui
 		}
 	}
 	if i.uuid == "" {
-		if err := s.runHook(ctx, CreateCI); err != nil {
+		if err := s.runFaultHook(ctx, CreateCI); err != nil {
 			return none, err
 		}
 		s.addComputeInstance(c, i)
 	}
-	return c.describeInstance(i), s.runHook(ctx, Respond)
+	return c.describeInstance(i), s.runFaultHook(ctx, Respond)
 }
 
 // findModifiableGPU returns the GPU that p refers to, or an error if MIG instances cannot be created or
@@ -159,7 +159,7 @@ func (s *Sim) findModifiableGPU(p gpu.SlicePlacement, fence uint64) (*simGPU, er
 // instanceAt returns the instance at placement p, or nil.
 func (c *simGPU) instanceAt(p gpu.SlicePlacement) *simInstance {
 	for _, i := range c.instances {
-		if i.profile.ID == p.ID && i.startSlice == p.Start {
+		if i.profile.ID == p.ID && i.firstMemorySlice == p.Start {
 			return i
 		}
 	}
@@ -177,7 +177,7 @@ func (s *Sim) createInstance(c *simGPU, p gpu.SlicePlacement) (*simInstance, err
 	var ids, used, compute, same int // ids and used are bit sets of instance IDs and memory slices
 	for _, i := range c.instances {
 		ids |= 1 << i.id
-		used |= span(i.startSlice, i.profile.Size)
+		used |= span(i.firstMemorySlice, i.profile.Size)
 		compute += i.profile.Compute
 		if i.profile.ID == p.ID {
 			same++
@@ -190,9 +190,9 @@ func (s *Sim) createInstance(c *simGPU, p gpu.SlicePlacement) (*simInstance, err
 	for ids&(1<<id) != 0 {
 		id--
 	}
-	made := &simInstance{id: id, profile: profile, startSlice: p.Start}
+	made := &simInstance{id: id, profile: profile, firstMemorySlice: p.Start}
 	c.instances = append(c.instances, made)
-	slices.SortFunc(c.instances, func(a, b *simInstance) int { return a.startSlice - b.startSlice })
+	slices.SortFunc(c.instances, func(a, b *simInstance) int { return a.firstMemorySlice - b.firstMemorySlice })
 	s.emitEvent(gpu.Event{GPU: c.UUID, Changed: true})
 	return made, nil
 }
@@ -233,12 +233,12 @@ func (s *Sim) removeInstance(ctx context.Context, c *simGPU, p gpu.SlicePlacemen
 		}
 		i.uuid = ""
 	}
-	if err := s.runHook(ctx, DestroyGI); err != nil {
+	if err := s.runFaultHook(ctx, DestroyGI); err != nil {
 		return err
 	}
 	c.instances = slices.DeleteFunc(c.instances, func(j *simInstance) bool { return j == i })
 	s.emitEvent(gpu.Event{GPU: c.UUID, Changed: true})
-	return s.runHook(ctx, Respond)
+	return s.runFaultHook(ctx, Respond)
 }
 
 // Sample implements gpu.Driver. MIG instances on GPUs older than Hopper do not report Busy.

@@ -77,19 +77,19 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 // finishRequest completes r, whose body is in Anthropic's API, with the model, the output limit and
 // the headers, and removes the fields that the provider's options exclude. It returns r.
 func finishRequest(c *provider.Call, r *provider.Request) *provider.Request {
-	setModelAndLimit(c, r)
-	for _, name := range splitList(c.Options["without"]) {
+	setModelAndMaxTokens(c, r)
+	for _, name := range splitCommaSeparated(c.Options["without"]) {
 		if rawjson.Find(r.Body, name) != nil {
 			r.Body = rawjson.RemoveMember(r.Body, name)
 			r.Changed = append(r.Changed, name)
 		}
 	}
-	setHeader(c, r)
+	setVersionAndBetaHeaders(c, r)
 	return r
 }
 
-// setModelAndLimit writes the upstream model into r.Body and limits its output to c.MaxOutput.
-func setModelAndLimit(c *provider.Call, r *provider.Request) {
+// setModelAndMaxTokens writes the upstream model into r.Body and limits its output to c.MaxOutput.
+func setModelAndMaxTokens(c *provider.Call, r *provider.Request) {
 	limit := strconv.FormatInt(c.MaxOutput, 10)
 	bounded := c.MaxOutput == 0
 	var edits []rawjson.Edit
@@ -122,12 +122,12 @@ func setModelAndLimit(c *provider.Call, r *provider.Request) {
 	r.Body = rawjson.Splice(r.Body, edits)
 }
 
-// setHeader sets the API version of r and the client's beta features that the provider supports.
-func setHeader(c *provider.Call, r *provider.Request) {
+// setVersionAndBetaHeaders sets the API version of r and the client's beta features that the provider supports.
+func setVersionAndBetaHeaders(c *provider.Call, r *provider.Request) {
 	r.Header = map[string]string{"Anthropic-Version": cmp.Or(c.Header["Anthropic-Version"], "2023-06-01")}
-	supported := splitList(c.Options["betas"])
+	supported := splitCommaSeparated(c.Options["betas"])
 	var betas []string
-	for _, beta := range splitList(c.Header["Anthropic-Beta"]) {
+	for _, beta := range splitCommaSeparated(c.Header["Anthropic-Beta"]) {
 		if len(supported) == 0 || slices.Contains(supported, beta) {
 			betas = append(betas, beta)
 		} else {
@@ -139,8 +139,8 @@ func setHeader(c *provider.Call, r *provider.Request) {
 	}
 }
 
-// splitList splits a comma-separated list and drops the spaces around its elements.
-func splitList(text string) []string {
+// splitCommaSeparated splits a comma-separated list and drops the spaces around its elements.
+func splitCommaSeparated(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
 }
 

@@ -17,8 +17,8 @@ type jsonObject = translate.Object
 // A thinking signature that goes to a client of another API gets one of these prefixes. When the
 // client sends it back, thinking without such a prefix is dropped, because Anthropic would reject it.
 const (
-	signaturePrefix        = "anthropic_"
-	redactedThinkingPrefix = "anthropic-hidden_" // followed by the data of a redacted_thinking block
+	thinkingSignaturePrefix = "anthropic_"
+	redactedThinkingPrefix  = "anthropic-hidden_" // followed by the data of a redacted_thinking block
 )
 
 // defaultMaxTokens is sent if the request has no output limit, because the API requires max_tokens.
@@ -26,8 +26,8 @@ const defaultMaxTokens = 16 << 10
 
 // The first Claude versions for which Anthropic's API behaves differently, written as 100*major+minor.
 const (
-	firstVersionWithAdaptiveThinking = 406
-	firstVersionWithFixedSampling    = 407 // rejects a temperature, top_p or top_k other than the default
+	firstVersionWithAdaptiveThinking     = 406
+	firstVersionRejectingSamplingOptions = 407 // rejects a temperature, top_p or top_k other than the default
 )
 
 // modelVersion returns 100*major+minor of a Claude model, such as 407 for claude-opus-4-7-20260416
@@ -65,7 +65,7 @@ func (version requestBuilder) build(t *translate.Request) (jsonObject, error) {
 			customSampling = true
 		}
 		outOfRange := n > 1 && name != "top_k"
-		rejectedByModel := customSampling && version >= firstVersionWithFixedSampling
+		rejectedByModel := customSampling && version >= firstVersionRejectingSamplingOptions
 		if outOfRange || rejectedByModel {
 			return nil, translate.UnsupportedField(name)
 		}
@@ -136,19 +136,19 @@ func buildBlocks(parts []translate.Part) (out []jsonObject, err error) {
 		case translate.Thinking:
 			if data, ok := strings.CutPrefix(p.Signature, redactedThinkingPrefix); ok {
 				b = jsonObject{"type": "redacted_thinking", "data": data}
-			} else if signature, ok := strings.CutPrefix(p.Signature, signaturePrefix); ok {
+			} else if signature, ok := strings.CutPrefix(p.Signature, thinkingSignaturePrefix); ok {
 				b = jsonObject{"type": "thinking", "thinking": p.Text, "signature": signature}
 			} else {
 				continue
 			}
 		case translate.ToolCall:
-			b = jsonObject{"type": "tool_use", "id": escapeName(p.ID), "name": escapeName(p.Name), "input": json.RawMessage(p.Arguments)}
+			b = jsonObject{"type": "tool_use", "id": escapeToolNameOrID(p.ID), "name": escapeToolNameOrID(p.Name), "input": json.RawMessage(p.Arguments)}
 		case translate.ToolResult:
 			content, err := buildBlocks(p.Parts)
 			if err != nil {
 				return nil, err
 			}
-			b = jsonObject{"type": "tool_result", "tool_use_id": escapeName(p.ID), "content": content}.OmitEmpty()
+			b = jsonObject{"type": "tool_result", "tool_use_id": escapeToolNameOrID(p.ID), "content": content}.OmitEmpty()
 		default:
 			if b = mediaBlock(p); b == nil {
 				return nil, translate.UnsupportedField(p.Field)
@@ -199,7 +199,7 @@ func setTools(t *translate.Request, o jsonObject) {
 	}
 	var list []jsonObject
 	for _, f := range t.AllowedTools() {
-		tool := jsonObject{"name": escapeName(f.Name), "description": f.Description, "strict": f.Strict}.OmitEmpty()
+		tool := jsonObject{"name": escapeToolNameOrID(f.Name), "description": f.Description, "strict": f.Strict}.OmitEmpty()
 		tool["input_schema"] = f.Schema
 		if f.Schema == nil {
 			tool["input_schema"] = jsonObject{"type": "object"}
@@ -211,26 +211,26 @@ func setTools(t *translate.Request, o jsonObject) {
 	}
 }
 
-// escapePrefix replaces the percent sign when a tool name or call ID is percent-encoded, because
+// toolNameEscapePrefix replaces the percent sign when a tool name or call ID is percent-encoded, because
 // Anthropic's API does not allow that character in them.
-const escapePrefix = "_0x"
+const toolNameEscapePrefix = "_0x"
 
-// escapeName encodes a tool name or call ID with only letters, digits, "-" and "_", which are the
+// escapeToolNameOrID encodes a tool name or call ID with only letters, digits, "-" and "_", which are the
 // characters that the API accepts.
-func escapeName(name string) string {
+func escapeToolNameOrID(name string) string {
 	replacer := strings.NewReplacer(
-		escapePrefix, escapePrefix+"5F0x",
-		"%", escapePrefix,
-		".", escapePrefix+"2E",
-		"~", escapePrefix+"7E",
-		"+", escapePrefix+"20",
+		toolNameEscapePrefix, toolNameEscapePrefix+"5F0x",
+		"%", toolNameEscapePrefix,
+		".", toolNameEscapePrefix+"2E",
+		"~", toolNameEscapePrefix+"7E",
+		"+", toolNameEscapePrefix+"20",
 	)
 	return replacer.Replace(url.QueryEscape(name))
 }
 
-// unescapeName is the inverse of escapeName.
-func unescapeName(name string) string {
-	if decoded, err := url.QueryUnescape(strings.ReplaceAll(name, escapePrefix, "%")); err == nil {
+// unescapeToolNameOrID is the inverse of escapeToolNameOrID.
+func unescapeToolNameOrID(name string) string {
+	if decoded, err := url.QueryUnescape(strings.ReplaceAll(name, toolNameEscapePrefix, "%")); err == nil {
 		return decoded
 	}
 	return name

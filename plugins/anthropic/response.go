@@ -73,13 +73,13 @@ func (p *contentBlock) writeTo(key string, w *translate.Writer) {
 	w.Text(p.Text)
 	w.Thinking(p.Thinking)
 	if p.Signature != "" {
-		w.Signature(signaturePrefix + p.Signature)
+		w.Signature(thinkingSignaturePrefix + p.Signature)
 	}
 	if p.Data != "" {
 		w.Signature(redactedThinkingPrefix + p.Data)
 	}
 	if p.Type == "tool_use" {
-		w.ToolCall(key, p.ID, unescapeName(p.Name))
+		w.ToolCall(key, p.ID, unescapeToolNameOrID(p.Name))
 		if len(p.Input) > len("{}") { // in a stream the input starts as {} and follows in deltas
 			p.Partial = string(p.Input)
 		}

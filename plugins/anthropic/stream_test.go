@@ -30,7 +30,7 @@ func deltaEvent(kind, field, text string) string {
 	return event(fmt.Sprintf(`{"type":"content_block_delta","index":0,"delta":{"type":%q,%q:%q}}`, kind, field, text))
 }
 
-func TestMessagesStreamPassesThroughWithUsage(t *testing.T) {
+func TestAnthropicStreamIsForwardedUnchangedAndItsTokenUsageIsExtracted(t *testing.T) {
 	const unknown = "event: new\r\ndata: {\"type\":\"new\",\"x\" : 1}\r\n\r\n"
 	const stop = "event: message_stop\ndata: {\"type\":\"message_stop\"}\n\n"
 	overloaded := event(`{"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}`)

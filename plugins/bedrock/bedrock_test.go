@@ -100,7 +100,7 @@ func TestModelIDIsEscapedInPath(t *testing.T) {
 	}
 }
 
-func TestStreamIsIncompleteUntilMetadataEvent(t *testing.T) {
+func TestBedrockStreamIsIncompleteUntilItsMetadataEventArrives(t *testing.T) {
 	s, err := bedrock.New().Stream(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Stream: true, Body: []byte("{" + minimalMessages + "}")})
 	if err != nil {
 		t.Fatal(err)

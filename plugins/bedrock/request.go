@@ -156,25 +156,25 @@ func (builder *requestBuilder) mediaBlock(p translate.Part) jsonObject {
 	}
 	builder.mediaBlockCount++
 	kind := [...]string{translate.Image: "image", translate.Document: "document", translate.Audio: "audio"}[p.Kind]
-	f := jsonObject{"format": formatNames.Replace(format), "source": jsonObject{"bytes": p.Media.Data}}
+	f := jsonObject{"format": mediaSubtypeToBedrockFormat.Replace(format), "source": jsonObject{"bytes": p.Media.Data}}
 	if p.Kind == translate.Document {
 		f["name"] = fmt.Sprint("document ", builder.mediaBlockCount) // Bedrock needs a unique name; the model sees it
 	}
 	return jsonObject{kind: f}
 }
 
-// formatNames maps media subtypes to Bedrock's format names where they differ.
-var formatNames = strings.NewReplacer("plain", "txt", "markdown", "md", "msword", "doc",
+// mediaSubtypeToBedrockFormat maps media subtypes to Bedrock's format names where they differ.
+var mediaSubtypeToBedrockFormat = strings.NewReplacer("plain", "txt", "markdown", "md", "msword", "doc",
 	"vnd.openxmlformats-officedocument.wordprocessingml.document", "docx", "vnd.openxmlformats-officedocument.spreadsheetml.sheet", "xlsx")
 
-// isValidName reports whether Bedrock accepts name as a tool name or tool call ID.
-func isValidName(name string) bool {
+// isValidToolNameOrID reports whether Bedrock accepts name as a tool name or tool call ID.
+func isValidToolNameOrID(name string) bool {
 	return len(name) <= 64 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-") == ""
 }
 
 // toolUseID returns id if Bedrock accepts it, and its hash otherwise, as for the long IDs of Gemini.
 func toolUseID(id string) string {
-	if isValidName(id) {
+	if isValidToolNameOrID(id) {
 		return id
 	}
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(id)))
@@ -190,7 +190,7 @@ func (builder *requestBuilder) buildToolConfig(t *translate.Request) (jsonObject
 		if t.ToolChoice.None || excluded {
 			continue
 		}
-		if !isValidName(f.Name) {
+		if !isValidToolNameOrID(f.Name) {
 			return nil, translate.UnsupportedField(fmt.Sprintf("tools[%d]", i))
 		}
 		if f.Schema == nil {

@@ -97,7 +97,7 @@ func TestOptionsEmbeddedInPromptAreIgnoredUnlessEnabled(t *testing.T) {
 	}
 }
 
-func TestLatencyAndDelayAreApplied(t *testing.T) {
+func TestEchoWaitsForConfiguredInitialLatencyAndDelayBetweenChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
 		_, _, err := runCall(t.Context(), chatCall("a b c d [[echo latency=1s delay=10ms]]", true))
@@ -114,7 +114,7 @@ func TestLatencyAndDelayAreApplied(t *testing.T) {
 	})
 }
 
-func TestOutputLimitIsHonoredDeterministically(t *testing.T) {
+func TestEchoResponseIsTruncatedAtMaxTokensDeterministically(t *testing.T) {
 	bodies := map[bulkhead.Endpoint]string{
 		bulkhead.ChatCompletions: `{"messages":[{"role":"user","content":[{"type":"text","text":"a b"},{"type":"text","text":"c  d"}]}]}`,
 		bulkhead.Completions:     `{"prompt":"a b c  d"}`,
@@ -204,7 +204,7 @@ func TestResponseMatchesRequestedSchema(t *testing.T) {
 	}
 }
 
-func TestChunksJoinToOriginalText(t *testing.T) {
+func TestStreamedChunksConcatenateToOriginalText(t *testing.T) {
 	for _, text := range []string{"", " ", "a", "  a  b\n", "é ö ü", "one two three four five"} {
 		for chunks := range 9 {
 			r := &response{text: text}

@@ -18,21 +18,21 @@ func applyResponseFormat(f *translate.Format, text string) string {
 	case f.Schema == nil:
 		return `{"text":` + rawjson.Quote(text) + `}`
 	}
-	e := schemaExampleBuilder{rootSchema: f.Schema, nextString: rawjson.Quote(text), valuesLeft: maxExampleValues}
+	e := schemaExampleBuilder{rootSchema: f.Schema, nextStringValue: rawjson.Quote(text), valuesLeft: maxExampleValues}
 	return e.buildValue(f.Schema, 0)
 }
 
 // schemaExampleBuilder builds a JSON value that satisfies the types, properties and alternatives of a
 // JSON Schema. The first string in the value is the echoed text.
 type schemaExampleBuilder struct {
-	rootSchema json.RawMessage // the whole schema, for resolving $ref
-	nextString string          // JSON text to use for the next string that the schema requires
-	valuesLeft int             // number of values that may still be generated
+	rootSchema      json.RawMessage // the whole schema, for resolving $ref
+	nextStringValue string          // JSON text to use for the next string that the schema requires
+	valuesLeft      int             // number of values that may still be generated
 }
 
 const (
-	maxExampleValues = 1000 // maximum number of JSON values in one generated example
-	maxOptionalDepth = 8    // depth from which optional content is omitted, because schemas can be recursive
+	maxExampleValues           = 1000 // maximum number of JSON values in one generated example
+	maxDepthForOptionalContent = 8    // depth from which optional content is omitted, because schemas can be recursive
 )
 
 // schema holds the JSON Schema keywords that schemaExampleBuilder supports.
@@ -57,7 +57,7 @@ func (e *schemaExampleBuilder) buildValue(raw json.RawMessage, depth int) string
 		return "null"
 	}
 	choices := slices.Concat(s.AnyOf, s.OneOf)
-	if len(choices) > 0 && depth >= maxOptionalDepth {
+	if len(choices) > 0 && depth >= maxDepthForOptionalContent {
 		slices.Reverse(choices) // the last alternative is usually null, which ends the recursion
 	}
 	if several, ok := s.Type.([]any); ok && len(several) > 0 {
@@ -85,7 +85,7 @@ func (e *schemaExampleBuilder) buildValue(raw json.RawMessage, depth int) string
 		})
 		return "{" + strings.Join(members, ",") + "}"
 	case s.Type == "array":
-		if s.MinItems == 0 && s.Items != nil && depth < maxOptionalDepth {
+		if s.MinItems == 0 && s.Items != nil && depth < maxDepthForOptionalContent {
 			s.MinItems = 1
 		}
 		var items []string
@@ -100,8 +100,8 @@ func (e *schemaExampleBuilder) buildValue(raw json.RawMessage, depth int) string
 	case s.Type == "integer" || s.Type == "number":
 		return cmp.Or(string(s.Minimum), "1")
 	}
-	text := e.nextString
-	e.nextString = `"echo"`
+	text := e.nextStringValue
+	e.nextStringValue = `"echo"`
 	return text
 }
 

@@ -49,17 +49,17 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 		return embeddingsRequest(c)
 	}
 	if !c.Stream {
-		return translate.BuildRequest(c, methodPath(c, "generateContent"), newRequestBuilder(c).build)
+		return translate.BuildRequest(c, apiMethodURLPath(c, "generateContent"), newRequestBuilder(c).build)
 	}
-	r, err := translate.BuildRequest(c, methodPath(c, "streamGenerateContent"), newRequestBuilder(c).build)
+	r, err := translate.BuildRequest(c, apiMethodURLPath(c, "streamGenerateContent"), newRequestBuilder(c).build)
 	if err == nil {
 		r.Query = "alt=sse"
 	}
 	return r, err
 }
 
-// methodPath returns the URL path of the named API method for the model of c.
-func methodPath(c *provider.Call, name string) string {
+// apiMethodURLPath returns the URL path of the named API method for the model of c.
+func apiMethodURLPath(c *provider.Call, name string) string {
 	path := "/models/" + url.PathEscape(c.Model) + ":" + name
 	if location := c.Options["vertex"]; location != "" {
 		path = "/projects/" + strings.Replace(location, "/", "/locations/", 1) + "/publishers/google" + path
@@ -100,7 +100,7 @@ func embeddingsRequest(c *provider.Call) (*provider.Request, error) {
 		}.OmitEmpty())
 	}
 	body, err := json.Marshal(jsonObject{"requests": requests})
-	return &provider.Request{Path: methodPath(c, "batchEmbedContents"), Body: body, Changed: e.Dropped}, err
+	return &provider.Request{Path: apiMethodURLPath(c, "batchEmbedContents"), Body: body, Changed: e.Dropped}, err
 }
 
 // embeddingsResponse translates the response body of batchEmbedContents.

@@ -71,7 +71,7 @@ func TestRequestIsTranslatedOrErrorNamesUnsupportedField(t *testing.T) {
 	}
 }
 
-func TestPathDependsOnVertexOption(t *testing.T) {
+func TestRequestURLPathDiffersBetweenVertexAIAndGeminiAPI(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gemini-3-pro", Body: []byte("{" + minimalMessages + "}"), Stream: true}
 	r, err := gemini.New().Request(t.Context(), &c)
 	if err != nil || r.Path != "/models/gemini-3-pro:streamGenerateContent" || r.Query != "alt=sse" {
@@ -84,7 +84,7 @@ func TestPathDependsOnVertexOption(t *testing.T) {
 	}
 }
 
-func TestResponseIsTranslatedOrBecomesFailure(t *testing.T) {
+func TestGeminiResponseIsTranslatedOrReportedAsProviderError(t *testing.T) {
 	for _, c := range []struct {
 		name, reply, want string // want is a fragment of the response, or the failure's code
 		usage             bulkhead.Usage

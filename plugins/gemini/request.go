@@ -110,7 +110,7 @@ func (b requestBuilder) buildParts(list []translate.Part) (parts []jsonObject, r
 	// Of several parallel tool calls, Gemini requires a thought signature only on the first.
 	unsigned := ""
 	if b.isGemini3OrLater {
-		unsigned = placeholderSignature
+		unsigned = placeholderThoughtSignature
 	}
 	for _, p := range list {
 		switch p.Kind {
@@ -121,7 +121,7 @@ func (b requestBuilder) buildParts(list []translate.Part) (parts []jsonObject, r
 				parts = append(parts, jsonObject{"text": p.Text})
 			}
 		case translate.Thinking:
-			if signature, own := strings.CutPrefix(p.Signature, signaturePrefix); own { // thinking of other providers is dropped
+			if signature, own := strings.CutPrefix(p.Signature, thoughtSignaturePrefix); own { // thinking of other providers is dropped
 				parts = append(parts, jsonObject{"text": "", "thoughtSignature": signature})
 			}
 		case translate.ToolCall:

@@ -102,24 +102,24 @@ func (r *responseReader) readPart(p *contentPart, w *translate.Writer) error {
 		w.Thinking(*p.Text)
 	default:
 		if p.ThoughtSignature != "" {
-			w.Signature(signaturePrefix + p.ThoughtSignature)
+			w.Signature(thoughtSignaturePrefix + p.ThoughtSignature)
 		}
 		w.Text(*p.Text)
 	}
 	return nil
 }
 
-// signaturePrefix lets this adapter recognize its own values when a client sends them back in a later
+// thoughtSignaturePrefix lets this adapter recognize its own values when a client sends them back in a later
 // turn. It starts thought signatures (Gemini's opaque tokens for a model's reasoning), and tool
 // call IDs that contain a signature.
-const signaturePrefix = "gemini_"
+const thoughtSignaturePrefix = "gemini_"
 
-// placeholderSignature is the thought signature that Google requires on a function call that Gemini
+// placeholderThoughtSignature is the thought signature that Google requires on a function call that Gemini
 // did not produce: ai.google.dev/gemini-api/docs/thought-signatures.
-const placeholderSignature = "skip_thought_signature_validator"
+const placeholderThoughtSignature = "skip_thought_signature_validator"
 
-// checksumLength is the length in bytes of the checksum in an encoded tool call ID.
-const checksumLength = 6
+// toolCallIDChecksumLength is the length in bytes of the checksum in an encoded tool call ID.
+const toolCallIDChecksumLength = 6
 
 // encodeCallID returns the ID under which the client sees a tool call. The ID carries the call's
 // thought signature, because clients have no other field for it, and a checksum that also covers
@@ -127,7 +127,7 @@ const checksumLength = 6
 func encodeCallID(id, signature, name string) string {
 	text := id + "\n" + signature
 	sum := sha256.Sum256([]byte(name + "\n" + text))
-	return signaturePrefix + base64.RawURLEncoding.EncodeToString(append(sum[:checksumLength], text...))
+	return thoughtSignaturePrefix + base64.RawURLEncoding.EncodeToString(append(sum[:toolCallIDChecksumLength], text...))
 }
 
 // decodeCallID returns Gemini's ID and the thought signature of the tool call or result p. ok is
@@ -135,9 +135,9 @@ func encodeCallID(id, signature, name string) string {
 // rejects call IDs, id is empty.
 func (b requestBuilder) decodeCallID(p translate.Part) (id, signature string, ok bool) {
 	id, ok = p.ID, true
-	if text, encoded := strings.CutPrefix(id, signaturePrefix); encoded {
+	if text, encoded := strings.CutPrefix(id, thoughtSignaturePrefix); encoded {
 		raw, _ := base64.RawURLEncoding.DecodeString(text)
-		id, signature, _ = strings.Cut(string(raw[min(len(raw), checksumLength):]), "\n")
+		id, signature, _ = strings.Cut(string(raw[min(len(raw), toolCallIDChecksumLength):]), "\n")
 		ok = encodeCallID(id, signature, p.Name) == p.ID
 	}
 	if b.isVertex {

@@ -20,7 +20,7 @@ func (a *Adapter) Request(ctx context.Context, c *provider.Call) (*provider.Requ
 	if err != nil {
 		return nil, err
 	}
-	defer a.startWatchdog(p).Stop()
+	defer a.startCallTimeoutWatchdog(p).Stop()
 	reply, err := p.rpc.Request(ctx, wire.FromCall(c))
 	if err != nil {
 		return nil, a.handleRPCError(ctx, p, err)
@@ -41,7 +41,7 @@ func (a *Adapter) Response(ctx context.Context, c *provider.Call, r *provider.Up
 	if err != nil {
 		return nil, err
 	}
-	defer a.startWatchdog(p).Stop()
+	defer a.startCallTimeoutWatchdog(p).Stop()
 	reply, err := p.rpc.Response(ctx, &wire.ResponseRequest{
 		Call:   wire.FromCall(c),
 		Status: int32(r.Status),

@@ -96,11 +96,11 @@ func newCert() tls.Certificate {
 
 // faultyAdapter is an adapter that misbehaves on purpose. A test selects the kind of invalid reply through
 // the model name of its call.
-type faultyAdapter struct{ role string }
+type faultyAdapter struct{ misbehaviorMode string }
 
 func (l faultyAdapter) Info() provider.Info {
 	i := provider.Info{Name: "liar", Version: "1", Endpoints: []bulkhead.Endpoint{bulkhead.ChatCompletions}, AuthHeader: "X-Cred"}
-	switch l.role {
+	switch l.misbehaviorMode {
 	case "badname":
 		i.Name = "a\nb"
 	case "badendpoint":

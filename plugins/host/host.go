@@ -27,10 +27,10 @@ import (
 )
 
 const (
-	defaultStartTimeout = 30 * time.Second // generous, so that a busy machine does not look like a broken plugin
-	defaultCallTimeout  = 10 * time.Second
-	restartLimitWindow  = time.Minute
-	maxStartsPerWindow  = 5 // process starts allowed within restartLimitWindow
+	defaultStartTimeout       = 30 * time.Second // generous, so that a busy machine does not look like a broken plugin
+	defaultCallTimeout        = 10 * time.Second
+	restartLimitWindow        = time.Minute
+	maxProcessStartsPerWindow = 5 // process starts allowed within restartLimitWindow
 )
 
 // ErrClosed is the cause of the error that calls return after Close.
@@ -138,8 +138,8 @@ func (a *Adapter) ensureProcess(ctx context.Context) (*process, error) {
 	if a.proc != nil && !a.proc.isStopped() {
 		return a.proc, nil
 	}
-	if !a.allowStart(time.Now()) {
-		return nil, a.pluginError(bulkhead.CodeAdapterFailed, fmt.Errorf("%d starts within %v", maxStartsPerWindow, restartLimitWindow))
+	if !a.allowProcessStart(time.Now()) {
+		return nil, a.pluginError(bulkhead.CodeAdapterFailed, fmt.Errorf("%d starts within %v", maxProcessStartsPerWindow, restartLimitWindow))
 	}
 	p, info, err := a.startProcess()
 	if err != nil {
@@ -157,12 +157,12 @@ func (a *Adapter) ensureProcess(ctx context.Context) (*process, error) {
 	return p, nil
 }
 
-// allowStart records a start and returns true, unless there were maxStartsPerWindow within restartLimitWindow.
-func (a *Adapter) allowStart(now time.Time) bool {
+// allowProcessStart records a start and returns true, unless there were maxProcessStartsPerWindow within restartLimitWindow.
+func (a *Adapter) allowProcessStart(now time.Time) bool {
 	for len(a.startTimes) > 0 && now.Sub(a.startTimes[0]) >= restartLimitWindow {
 		a.startTimes = a.startTimes[1:]
 	}
-	if len(a.startTimes) >= maxStartsPerWindow {
+	if len(a.startTimes) >= maxProcessStartsPerWindow {
 		return false
 	}
 	a.startTimes = append(a.startTimes, now)

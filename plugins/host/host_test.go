@@ -96,7 +96,7 @@ func TestPluginDoesNotInheritEnvironment(t *testing.T) {
 	plugintest.Start(t, cfg)
 }
 
-func TestInvalidRepliesAreRejectedOrSanitized(t *testing.T) {
+func TestInvalidPluginRepliesAreRejectedOrSanitized(t *testing.T) {
 	a := plugintest.Start(t, pluginConfig(t, "liar"))
 	call := func(fault string) *provider.Call {
 		return &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: fault, Body: []byte(`{}`)}
@@ -150,7 +150,7 @@ func TestInvalidStreamOutputFromPluginIsRejectedOrSanitized(t *testing.T) {
 	}
 }
 
-func TestCrashFailsOnlyCallsInFlight(t *testing.T) {
+func TestPluginCrashFailsOnlyCallsInFlight(t *testing.T) {
 	a := plugintest.Start(t, pluginConfig(t, "liar"))
 	s, err := a.Stream(t.Context(), &provider.Call{Model: "stream-crash"})
 	if err != nil {
@@ -189,7 +189,7 @@ func TestCanceledCallIsNotAPluginError(t *testing.T) {
 	}
 }
 
-func TestCrashLoopExhaustsRestartLimit(t *testing.T) {
+func TestRepeatedlyCrashingPluginIsNotRestartedBeyondRestartLimit(t *testing.T) {
 	launches := 0
 	cfg := pluginConfig(t, "liar")
 	launch := cfg.Launch
@@ -210,7 +210,7 @@ func TestCrashLoopExhaustsRestartLimit(t *testing.T) {
 	}
 }
 
-func TestCallsFailAfterClose(t *testing.T) {
+func TestCallsFailAfterPluginAdapterIsClosed(t *testing.T) {
 	cfg := pluginConfig(t, "liar")
 	a, err := host.Start(context.Background(), cfg)
 	if err != nil {
@@ -229,7 +229,7 @@ func TestCallsFailAfterClose(t *testing.T) {
 	}
 }
 
-func TestStartFailsIfConnectFails(t *testing.T) {
+func TestPluginStartFailsIfItsSocketCannotBeConnected(t *testing.T) {
 	cfg := pluginConfig(t, "liar")
 	cfg.StartTimeout = time.Second
 	cfg.Connect = func(context.Context, string) (net.Conn, error) { return nil, os.ErrPermission }
@@ -266,7 +266,7 @@ func TestPluginOutputIsSanitizedAndLimitedInLog(t *testing.T) {
 	}
 }
 
-func TestPluginExitsWhenWorkerPipeCloses(t *testing.T) {
+func TestPluginExitsWhenParentProcessClosesItsPipes(t *testing.T) {
 	cfg := pluginConfig(t, "liar")
 	launch := cfg.Launch
 	var l *host.Launched

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	maxLineLength    = 1024 // longer lines are truncated to this many bytes
-	linesPerInterval = 20   // further lines within logInterval are dropped
-	logInterval      = time.Second
+	maxLineLength          = 1024 // longer lines are truncated to this many bytes
+	maxLogLinesPerInterval = 20   // further lines within logRateLimitInterval are dropped
+	logRateLimitInterval   = time.Second
 )
 
 // logSink copies a plugin's output to the log. It escapes and truncates each line and limits the
@@ -39,11 +39,11 @@ func (s *logSink) logLine(stream string, line []byte, cut bool) {
 	if s.closed {
 		return
 	}
-	if now := time.Now(); now.Sub(s.intervalStart) >= logInterval {
+	if now := time.Now(); now.Sub(s.intervalStart) >= logRateLimitInterval {
 		s.reportDropped()
 		s.intervalStart, s.linesInInterval = now, 0
 	}
-	if s.linesInInterval >= linesPerInterval {
+	if s.linesInInterval >= maxLogLinesPerInterval {
 		s.droppedLines++
 		return
 	}

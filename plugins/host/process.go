@@ -148,9 +148,9 @@ func (*clientPlugin) GRPCClient(_ context.Context, _ *plugin.GRPCBroker, c *grpc
 	return wire.NewAdapterClient(c), nil
 }
 
-// startWatchdog returns a timer that stops p after CallTimeout, because a process that hangs in one
+// startCallTimeoutWatchdog returns a timer that stops p after CallTimeout, because a process that hangs in one
 // call would also hang in the next. The caller stops the timer when its call returns.
-func (a *Adapter) startWatchdog(p *process) *time.Timer {
+func (a *Adapter) startCallTimeoutWatchdog(p *process) *time.Timer {
 	return time.AfterFunc(a.cfg.CallTimeout, func() {
 		a.cfg.Log.Warn("plugin hangs", zap.String("plugin", a.cfg.Name), zap.String("process", p.runner.ID()))
 		p.stop()

@@ -46,7 +46,7 @@ func TestResponseGeneratedByPluginFailsIfPluginIsKilled(t *testing.T) {
 	}
 }
 
-func TestRespondStopsOnCancellationOrCallbackError(t *testing.T) {
+func TestPluginStopsGeneratingResponseOnCancellationOrCallbackError(t *testing.T) {
 	a, _ := startFaultyPlugin(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	err := a.Respond(ctx, &provider.Call{}, &provider.Request{}, func(int, []byte) error { cancel(); return nil })
@@ -63,7 +63,7 @@ func TestRespondStopsOnCancellationOrCallbackError(t *testing.T) {
 	}
 }
 
-func TestSocketDirectoryMayDifferInSandbox(t *testing.T) {
+func TestPluginWorksWhenItsSocketDirectoryHasAnotherPathInsideSandbox(t *testing.T) {
 	cfg := pluginConfig(t, "liar")
 	other, err := os.MkdirTemp("", "bh")
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// maxSocketPath is the maximum length in bytes of a Unix socket address.
-const maxSocketPath = 107
+// maxSocketPathBytes is the maximum length in bytes of a Unix socket address.
+const maxSocketPathBytes = 107
 
 // errAddressOutsideSocketDir is returned if a plugin announces an address outside its socket directory.
 var errAddressOutsideSocketDir = errors.New("want a unix socket inside the plugin's own directory")
@@ -24,10 +24,10 @@ type launchRunner struct {
 	exited chan struct{} // closed when stdout reaches EOF, which means that the process has exited
 	once   sync.Once
 
-	mu         sync.Mutex
-	launched   *Launched
-	terminated bool   // terminate was called, possibly before Launch returned
-	path       string // socket address that PluginToHost accepted
+	mu                  sync.Mutex
+	launched            *Launched
+	terminated          bool   // terminate was called, possibly before Launch returned
+	validatedSocketPath string // socket address that PluginToHost accepted
 }
 
 func newLaunchRunner(cfg *Config) *launchRunner {
@@ -111,12 +111,12 @@ func (r *launchRunner) Diagnose(context.Context) string { return "" }
 // plugin's directory, because go-plugin would connect to any address that a plugin announces.
 func (r *launchRunner) PluginToHost(network, addr string) (string, string, error) {
 	l := r.launchedProcess()
-	if network != "unix" || len(addr) > maxSocketPath || filepath.Clean(addr) != addr ||
+	if network != "unix" || len(addr) > maxSocketPathBytes || filepath.Clean(addr) != addr ||
 		filepath.Dir(addr) != filepath.Clean(l.SocketDir) {
 		return "", "", errAddressOutsideSocketDir
 	}
 	r.mu.Lock()
-	r.path = addr
+	r.validatedSocketPath = addr
 	r.mu.Unlock()
 	return network, addr, nil
 }
@@ -130,7 +130,7 @@ func (r *launchRunner) HostToPlugin(string, string) (string, string, error) {
 func (r *launchRunner) socketPath() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.path
+	return r.validatedSocketPath
 }
 
 // launchedProcess returns the result of Config.Launch, or nil if it has not returned yet.

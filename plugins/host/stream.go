@@ -13,10 +13,10 @@ import (
 )
 
 // These constants keep a plugin from flooding the worker. Its translation of n bytes of stream events may
-// be at most n*maxOutputInputRatio+maxExtraOutputBytes bytes long.
+// be at most n*maxTranslatedToOriginalSizeRatio+translationSizeAllowanceBytes bytes long.
 const (
-	maxExtraOutputBytes = 1 << 20
-	maxOutputInputRatio = 8
+	translationSizeAllowanceBytes    = 1 << 20
+	maxTranslatedToOriginalSizeRatio = 8
 )
 
 // Stream implements provider.Adapter.
@@ -26,7 +26,7 @@ func (a *Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream
 		return nil, err
 	}
 	inner, cancel := context.WithCancel(ctx)
-	defer a.startWatchdog(p).Stop()
+	defer a.startCallTimeoutWatchdog(p).Stop()
 	g, err := p.rpc.Stream(inner)
 	if err == nil {
 		err = g.Send(&wire.StreamPart{Call: wire.FromCall(c)})
@@ -57,7 +57,7 @@ func (s *stream) Close() { s.cancel() }
 
 // Translate implements provider.Stream.
 func (s *stream) Translate(events []byte) (provider.Delta, error) {
-	watch := s.adapter.startWatchdog(s.proc)
+	watch := s.adapter.startCallTimeoutWatchdog(s.proc)
 	defer watch.Stop()
 	// Send reports only that the stream has ended; Recv returns the reason.
 	_ = s.rpc.Send(&wire.StreamPart{Events: events})
@@ -82,7 +82,7 @@ func (s *stream) handleRPCError(err error) error {
 
 // validateDelta checks and sanitizes the plugin's translation d of inputSize bytes of events.
 func (s *stream) validateDelta(d *provider.Delta, inputSize int) error {
-	if len(d.Data)+len(d.Terminal) > inputSize*maxOutputInputRatio+maxExtraOutputBytes {
+	if len(d.Data)+len(d.Terminal) > inputSize*maxTranslatedToOriginalSizeRatio+translationSizeAllowanceBytes {
 		return errors.New("the plugin's output is much larger than its input")
 	}
 	if !endsWithCompleteEvent(d.Data) || !endsWithCompleteEvent(d.Terminal) {

@@ -12,11 +12,11 @@ import (
 
 // Limits on the values that a plugin returns.
 const (
-	maxMessageLength    = 512  // maximum bytes of an error message for the client
-	maxNameLength       = 64   // maximum bytes of a name or error code
-	maxValueLength      = 4096 // maximum bytes of a header value or path
-	maxHeaders          = 32
-	maxRetryAfterMillis = 3600 * 1000
+	maxErrorMessageLength      = 512  // maximum bytes of an error message for the client
+	maxNameLength              = 64   // maximum bytes of a name or error code
+	maxHeaderValueOrPathLength = 4096 // maximum bytes of a header value or path
+	maxHeaders                 = 32
+	maxRetryAfterMillis        = 3600 * 1000
 )
 
 // validateInfo checks a plugin's description of itself.
@@ -43,22 +43,22 @@ func validateInfo(i *provider.Info) error {
 // the framing or the credential of the request, or reach a path outside the base URL.
 func validateRequest(r *provider.Request, i *provider.Info) error {
 	validMethod := slices.Contains([]string{"", http.MethodGet, http.MethodPost, http.MethodDelete}, r.Method)
-	validPath := provider.IsSafePath(r.Path) && isPrintable(r.Path, maxValueLength)
-	validQuery := isPrintable(r.Query, maxValueLength) && !strings.ContainsAny(r.Query, "# ")
-	if !validMethod || !validPath || !validQuery || !isPrintable(r.ContentType, maxValueLength) {
+	validPath := provider.IsSafePath(r.Path) && isPrintable(r.Path, maxHeaderValueOrPathLength)
+	validQuery := isPrintable(r.Query, maxHeaderValueOrPathLength) && !strings.ContainsAny(r.Query, "# ")
+	if !validMethod || !validPath || !validQuery || !isPrintable(r.ContentType, maxHeaderValueOrPathLength) {
 		return errors.New("the request's method, path, query or media type is not allowed")
 	}
 	if r.InputBound < 0 || r.InputBound > bulkhead.MaxTokens {
 		return errors.New("the request's input bound is out of range")
 	}
-	if slices.ContainsFunc(r.Changed, func(field string) bool { return !isPrintable(field, maxMessageLength) }) {
+	if slices.ContainsFunc(r.Changed, func(field string) bool { return !isPrintable(field, maxErrorMessageLength) }) {
 		return errors.New("the name of a changed field is invalid")
 	}
 	if len(r.Header) > maxHeaders {
 		return errors.New("the request has too many headers")
 	}
 	for name, value := range r.Header {
-		if !isHeaderName(name) || !isPrintable(value, maxValueLength) || isConnectionHeader(name) || isCredentialHeader(name) ||
+		if !isHeaderName(name) || !isPrintable(value, maxHeaderValueOrPathLength) || isConnectionHeader(name) || isCredentialHeader(name) ||
 			strings.EqualFold(name, i.AuthHeader) {
 			return errors.New("a header of the request is not allowed")
 		}
@@ -82,9 +82,9 @@ func sanitizeFailure(f *provider.Failure) {
 		return
 	}
 	if f.Kind != bulkhead.RateLimited { // RateLimited is kept, because the provider has rate limits too
-		f.Kind = sanitizeKind(f.Kind)
+		f.Kind = sanitizeErrorKind(f.Kind)
 	}
-	f.Code, f.Message = sanitizeCode(f.Code), sanitizeMessage(f.Message)
+	f.Code, f.Message = sanitizeErrorCode(f.Code), sanitizeMessage(f.Message)
 	if !isPrintable(f.Param, maxNameLength) {
 		f.Param = ""
 	}
@@ -93,8 +93,8 @@ func sanitizeFailure(f *provider.Failure) {
 
 // sanitizeError replaces the fields of a plugin's error that may not be shown to a client, and returns e.
 func sanitizeError(e *bulkhead.Error) *bulkhead.Error {
-	e.Kind = sanitizeKind(e.Kind)
-	e.Code = sanitizeCode(e.Code)
+	e.Kind = sanitizeErrorKind(e.Kind)
+	e.Code = sanitizeErrorCode(e.Code)
 	e.Message = sanitizeMessage(e.Message)
 	if !isPrintable(e.Param, maxNameLength) {
 		e.Param = ""
@@ -102,9 +102,9 @@ func sanitizeError(e *bulkhead.Error) *bulkhead.Error {
 	return e
 }
 
-// sanitizeKind returns k if it blames the request or the provider, and Upstream otherwise. Only the
+// sanitizeErrorKind returns k if it blames the request or the provider, and Upstream otherwise. Only the
 // gateway may report problems with keys, limits and permissions.
-func sanitizeKind(k bulkhead.Kind) bulkhead.Kind {
+func sanitizeErrorKind(k bulkhead.Kind) bulkhead.Kind {
 	switch k {
 	case bulkhead.InvalidRequest, bulkhead.NotFound, bulkhead.Conflict, bulkhead.TooLarge, bulkhead.UnsupportedMedia,
 		bulkhead.Upstream, bulkhead.UpstreamRefused, bulkhead.Unavailable, bulkhead.UpstreamTimeout:
@@ -113,8 +113,8 @@ func sanitizeKind(k bulkhead.Kind) bulkhead.Kind {
 	return bulkhead.Upstream
 }
 
-// sanitizeCode returns code if it is a short snake_case word, and CodePluginError otherwise.
-func sanitizeCode(code bulkhead.Code) bulkhead.Code {
+// sanitizeErrorCode returns code if it is a short snake_case word, and CodePluginError otherwise.
+func sanitizeErrorCode(code bulkhead.Code) bulkhead.Code {
 	if code == "" || len(code) > maxNameLength || strings.Trim(string(code), lowercase+digits+"_") != "" {
 		return bulkhead.CodePluginError
 	}
@@ -123,7 +123,7 @@ func sanitizeCode(code bulkhead.Code) bulkhead.Code {
 
 // sanitizeMessage returns s if it is a short printable message, and a generic message otherwise.
 func sanitizeMessage(s string) string {
-	if s == "" || !isPrintable(s, maxMessageLength) {
+	if s == "" || !isPrintable(s, maxErrorMessageLength) {
 		return "The provider failed."
 	}
 	return s

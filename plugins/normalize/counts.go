@@ -7,45 +7,45 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// fieldKind says which quantity a field of a provider's usage object holds. An "included" count is
+// usageFieldKind says which quantity a field of a provider's usage object holds. An "included" count is
 // part of the prompt or output count, and an "extra" count is in addition to it.
-type fieldKind uint8
+type usageFieldKind uint8
 
-// The kinds of fields in a provider's usage object. Those before numCountKinds hold a plain number. The
+// The kinds of fields in a provider's usage object. Those before numNumericFieldKinds hold a plain number. The
 // others hold an object, an array or a string.
 const (
-	promptCount                  fieldKind = iota // prompt tokens, usually including cached tokens
-	uncachedPromptCount                           // prompt tokens, without cache reads and writes that are reported separately
-	toolPromptCount                               // extra prompt tokens of tools that the provider ran
-	audioInput                                    // audio tokens included in the prompt
-	imageInput                                    // image tokens included in the prompt
-	audioOutput                                   // audio tokens included in the output
-	imageOutput                                   // image tokens included in the output
-	cacheReadIncludedInPrompt                     // tokens read from the cache, included in the prompt
-	cacheReadExcludedFromPrompt                   // tokens read from the cache, in addition to the prompt
-	cacheWriteIncludedInPrompt                    // tokens written to the cache, included in the prompt
-	cacheWriteExcludedFromPrompt                  // tokens written to the cache, in addition to the prompt
-	cacheWriteHour                                // cache writes with a time to live of one hour
-	cacheWriteFiveMinutes                         // cache writes with a time to live of five minutes
-	outputCount                                   // generated tokens
-	reasoningIncludedInOutput                     // reasoning tokens included in the output
-	reasoningExcludedFromOutput                   // reasoning tokens in addition to the output
-	totalCount                                    // all prompt and output tokens
-	webSearches                                   // web searches
-	audioSeconds                                  // seconds of audio
-	searchUnits                                   // Cohere's billing unit for reranking
-	numCountKinds
+	promptTokenCount             usageFieldKind = iota // prompt tokens, usually including cached tokens
+	uncachedPromptTokenCount                           // prompt tokens, without cache reads and writes that are reported separately
+	providerToolPromptTokenCount                       // extra prompt tokens of tools that the provider ran
+	audioInput                                         // audio tokens included in the prompt
+	imageInput                                         // image tokens included in the prompt
+	audioOutput                                        // audio tokens included in the output
+	imageOutput                                        // image tokens included in the output
+	cacheReadIncludedInPrompt                          // tokens read from the cache, included in the prompt
+	cacheReadExcludedFromPrompt                        // tokens read from the cache, in addition to the prompt
+	cacheWriteIncludedInPrompt                         // tokens written to the cache, included in the prompt
+	cacheWriteExcludedFromPrompt                       // tokens written to the cache, in addition to the prompt
+	cacheWriteWithOneHourTTL                           // cache writes with a time to live of one hour
+	cacheWriteWithFiveMinuteTTL                        // cache writes with a time to live of five minutes
+	outputTokenCount                                   // generated tokens
+	reasoningIncludedInOutput                          // reasoning tokens included in the output
+	reasoningExcludedFromOutput                        // reasoning tokens in addition to the output
+	totalTokenCount                                    // all prompt and output tokens
+	webSearches                                        // web searches
+	audioSeconds                                       // seconds of audio
+	searchUnits                                        // Cohere's billing unit for reranking
+	numNumericFieldKinds
 
-	detailsObject       // a nested JSON object with more usage fields
-	promptDetails       // an object that breaks down the prompt tokens
-	outputDetails       // an object that breaks down the output tokens
-	promptBreakdown     // an array that breaks down the prompt tokens; see usageCounts.parseBreakdown
-	cacheReadBreakdown  // an array that splits the tokens read from the cache by media type
-	outputBreakdown     // an array that breaks down the output tokens
-	cacheWriteBreakdown // an array that splits the tokens written to the cache by time to live
-	iterationsArray     // an array of usage objects, one for each model call that the provider made
-	cacheInclusionMode  // a string that says whether the prompt count includes cached tokens
-	serviceTier         // the service tier in which the request was served
+	nestedUsageObject            // a nested JSON object with more usage fields
+	promptDetails                // an object that breaks down the prompt tokens
+	outputDetails                // an object that breaks down the output tokens
+	promptBreakdown              // an array that breaks down the prompt tokens; see usageCounts.parseLabeledTokenCounts
+	cacheReadBreakdown           // an array that splits the tokens read from the cache by media type
+	outputBreakdown              // an array that breaks down the output tokens
+	cacheWriteBreakdown          // an array that splits the tokens written to the cache by time to live
+	perModelCallUsageArray       // an array of usage objects, one for each model call that the provider made
+	promptIncludesCacheIndicator // a string that says whether the prompt count includes cached tokens
+	serviceTier                  // the service tier in which the request was served
 )
 
 // usageFields is a read-only table of the fields that providers use in usage objects. If an object
@@ -53,12 +53,12 @@ const (
 // count is included or extra; usageCounts.normalize detects that from the total.
 var usageFields = [...]struct {
 	name string
-	kind fieldKind
+	kind usageFieldKind
 }{
 	// OpenAI chat and most others: platform.openai.com/docs/api-reference/chat/object
-	{"prompt_tokens", promptCount},
-	{"completion_tokens", outputCount},
-	{"total_tokens", totalCount},
+	{"prompt_tokens", promptTokenCount},
+	{"completion_tokens", outputTokenCount},
+	{"total_tokens", totalTokenCount},
 	{"prompt_tokens_details", promptDetails},
 	{"completion_tokens_details", outputDetails},
 	{"cached_tokens", cacheReadIncludedInPrompt}, // at the top level at Moonshot: promptfoo/promptfoo PR 10132
@@ -68,8 +68,8 @@ var usageFields = [...]struct {
 	{"image_tokens", imageInput},
 
 	// OpenAI responses: openai/openai-python, types/responses/response_usage.py
-	{"input_tokens", uncachedPromptCount},
-	{"output_tokens", outputCount},
+	{"input_tokens", uncachedPromptTokenCount},
+	{"output_tokens", outputTokenCount},
 	{"input_tokens_details", promptDetails},
 	{"output_tokens_details", outputDetails},
 
@@ -81,56 +81,56 @@ var usageFields = [...]struct {
 	{"prompt_token_details", promptDetails},
 
 	// Perplexity: docs.perplexity.ai/guides/pricing
-	{"citation_tokens", toolPromptCount},
+	{"citation_tokens", providerToolPromptTokenCount},
 
 	// LiteLLM and new-api: docs.litellm.ai/docs/completion/prompt_caching; QuantumNous/new-api, dto/openai_response.go
 	{"cache_creation_tokens", cacheWriteIncludedInPrompt},
 	{"cached_creation_tokens", cacheWriteIncludedInPrompt},
-	{"usage_semantic", cacheInclusionMode},
+	{"usage_semantic", promptIncludesCacheIndicator},
 
 	// Anthropic: platform.claude.com/docs/en/build-with-claude/prompt-caching.
 	// LiteLLM and Qwen use these names, but include the counts in prompt_tokens.
 	{"cache_read_input_tokens", cacheReadExcludedFromPrompt},
 	{"cache_creation_input_tokens", cacheWriteExcludedFromPrompt},
-	{"cache_creation", detailsObject},
-	{"ephemeral_1h_input_tokens", cacheWriteHour},
-	{"ephemeral_5m_input_tokens", cacheWriteFiveMinutes},
+	{"cache_creation", nestedUsageObject},
+	{"ephemeral_1h_input_tokens", cacheWriteWithOneHourTTL},
+	{"ephemeral_5m_input_tokens", cacheWriteWithFiveMinuteTTL},
 	{"thinking_tokens", reasoningIncludedInOutput},
-	{"server_tool_use", detailsObject},
+	{"server_tool_use", nestedUsageObject},
 	{"web_search_requests", webSearches},
 	// Anthropic reports the tokens of its internal model calls (context compaction, advisor models) only
 	// in this field: platform.claude.com/docs/en/build-with-claude/compaction
-	{"iterations", iterationsArray},
+	{"iterations", perModelCallUsageArray},
 
 	// Gemini: ai.google.dev/api/generate-content#UsageMetadata
-	{"promptTokenCount", promptCount},
-	{"toolUsePromptTokenCount", toolPromptCount},
+	{"promptTokenCount", promptTokenCount},
+	{"toolUsePromptTokenCount", providerToolPromptTokenCount},
 	{"cachedContentTokenCount", cacheReadIncludedInPrompt},
-	{"candidatesTokenCount", outputCount},
+	{"candidatesTokenCount", outputTokenCount},
 	{"thoughtsTokenCount", reasoningExcludedFromOutput},
-	{"totalTokenCount", totalCount},
+	{"totalTokenCount", totalTokenCount},
 	{"promptTokensDetails", promptBreakdown},
 	{"cacheTokensDetails", cacheReadBreakdown},
 	{"candidatesTokensDetails", outputBreakdown},
 
 	// Bedrock: docs.aws.amazon.com/bedrock/latest/APIReference/API_runtime_TokenUsage.html
-	{"inputTokens", uncachedPromptCount},
-	{"outputTokens", outputCount},
-	{"totalTokens", totalCount},
+	{"inputTokens", uncachedPromptTokenCount},
+	{"outputTokens", outputTokenCount},
+	{"totalTokens", totalTokenCount},
 	{"cacheReadInputTokens", cacheReadExcludedFromPrompt},
 	{"cacheWriteInputTokens", cacheWriteExcludedFromPrompt},
 	{"cacheDetails", cacheWriteBreakdown},
 
 	// Ollama, also behind Open WebUI: ollama/ollama, docs/api.md
-	{"prompt_eval_count", promptCount},
-	{"eval_count", outputCount},
+	{"prompt_eval_count", promptTokenCount},
+	{"eval_count", outputTokenCount},
 
 	// llama.cpp's timings: ggml-org/llama.cpp, tools/server/README.md
-	{"prompt_n", uncachedPromptCount},
+	{"prompt_n", uncachedPromptTokenCount},
 	{"cache_n", cacheReadExcludedFromPrompt},
-	{"predicted_n", outputCount},
+	{"predicted_n", outputTokenCount},
 
-	{"usage", detailsObject}, // inside Groq's x_groq
+	{"usage", nestedUsageObject}, // inside Groq's x_groq
 
 	// Anthropic's tier, fast mode and inference region, and Vertex AI's traffic type
 	{"service_tier", serviceTier},
@@ -141,27 +141,27 @@ var usageFields = [...]struct {
 	{"seconds", audioSeconds}, // whisper-1: openai/openai-python, types/audio/transcription.py
 
 	// Cohere: docs.cohere.com/reference/rerank
-	{"billed_units", detailsObject},
+	{"billed_units", nestedUsageObject},
 	{"search_units", searchUnits},
 }
 
 // usageCounts holds the numbers of one usage object as the provider reported them.
 type usageCounts struct {
-	byKind              [numCountKinds]int64 // count of each fieldKind; 0 if it was not reported
-	promptExcludesCache bool                 // the object declares that the prompt count excludes cached tokens
-	hasAnyTokenCount    bool                 // at least one count was reported, possibly 0
-	hasInvalidField     bool                 // a field had an invalid value and was ignored
-	serviceTier         string               // service tier; empty if none was reported
-	iterationsSum       bulkhead.Usage       // total usage of the provider's internal model calls ("iterations")
+	byKind                  [numNumericFieldKinds]int64 // count of each usageFieldKind; 0 if it was not reported
+	promptExcludesCache     bool                        // the object declares that the prompt count excludes cached tokens
+	hasAnyTokenCount        bool                        // at least one count was reported, possibly 0
+	hasInvalidField         bool                        // a field had an invalid value and was ignored
+	serviceTier             string                      // service tier; empty if none was reported
+	internalModelCallsUsage bulkhead.Usage              // total usage of the provider's internal model calls ("iterations")
 }
 
-// maxDetailsDepth is the nesting depth up to which objects inside a usage object are parsed.
-const maxDetailsDepth = 3
+// maxUsageNestingDepth is the nesting depth up to which objects inside a usage object are parsed.
+const maxUsageNestingDepth = 3
 
 // parseObject adds the fields of the JSON object raw to c. kind is the kind of the field that holds
 // the object.
-func (c *usageCounts) parseObject(raw []byte, kind fieldKind, depth int) {
-	if rawjson.IsNull(raw) || depth > maxDetailsDepth {
+func (c *usageCounts) parseObject(raw []byte, kind usageFieldKind, depth int) {
+	if rawjson.IsNull(raw) || depth > maxUsageNestingDepth {
 		return
 	}
 	err := rawjson.EachMember(raw, func(name []byte, start, end int) bool {
@@ -179,38 +179,40 @@ func (c *usageCounts) parseObject(raw []byte, kind fieldKind, depth int) {
 }
 
 // parseField adds one field of the given kind to c. parent is the kind of the enclosing object.
-func (c *usageCounts) parseField(kind fieldKind, value []byte, parent fieldKind, depth int) {
+func (c *usageCounts) parseField(kind usageFieldKind, value []byte, parent usageFieldKind, depth int) {
 	switch kind {
-	case cacheInclusionMode:
+	case promptIncludesCacheIndicator:
 		c.promptExcludesCache = string(value) == `"anthropic"`
 	case serviceTier:
 		c.setTier(parseTier(value))
-	case detailsObject, promptDetails, outputDetails:
+	case nestedUsageObject, promptDetails, outputDetails:
 		c.parseObject(value, kind, depth+1)
 	case promptBreakdown, cacheReadBreakdown, outputBreakdown, cacheWriteBreakdown:
 		if !rawjson.IsNull(value) {
-			c.parseBreakdown(value, kind)
+			c.parseLabeledTokenCounts(value, kind)
 		}
-	case iterationsArray:
-		c.parseIterations(value, depth)
+	case perModelCallUsageArray:
+		c.parsePerModelCallUsage(value, depth)
 	case audioInput, imageInput:
 		// An audio or image count is input or output depending on the details object that contains it.
 		switch parent {
 		case promptDetails:
 			c.parseCount(kind, value)
 		case outputDetails:
-			c.parseCount(outputKindOf(kind), value)
+			c.parseCount(mediaOutputKindForInputKind(kind), value)
 		}
 	default:
 		c.parseCount(kind, value)
 	}
 }
 
-// outputKindOf maps audioInput to audioOutput and imageInput to imageOutput.
-func outputKindOf(input fieldKind) fieldKind { return input - audioInput + audioOutput }
+// mediaOutputKindForInputKind maps audioInput to audioOutput and imageInput to imageOutput.
+func mediaOutputKindForInputKind(input usageFieldKind) usageFieldKind {
+	return input - audioInput + audioOutput
+}
 
 // parseCount parses value as the count of the given kind, unless it is null.
-func (c *usageCounts) parseCount(kind fieldKind, value []byte) {
+func (c *usageCounts) parseCount(kind usageFieldKind, value []byte) {
 	if rawjson.IsNull(value) {
 		return
 	}
@@ -226,19 +228,19 @@ func (c *usageCounts) parseCount(kind fieldKind, value []byte) {
 // setTier records a service tier. Anthropic reports several fields at once; a special tier or speed
 // takes precedence over the default tier and over the region "us".
 func (c *usageCounts) setTier(name string) {
-	replaceable := c.serviceTier == defaultTier || c.serviceTier == "us"
-	takesPrecedence := replaceable && name != defaultTier
+	replaceable := c.serviceTier == standardPriceServiceTier || c.serviceTier == "us"
+	takesPrecedence := replaceable && name != standardPriceServiceTier
 	if c.serviceTier == "" || takesPrecedence {
 		c.serviceTier = name
 	}
 }
 
-// parseIterations sets c.iterationsSum to the sum of a JSON array of usage objects.
-func (c *usageCounts) parseIterations(list []byte, depth int) {
+// parsePerModelCallUsage sets c.iterationsSum to the sum of a JSON array of usage objects.
+func (c *usageCounts) parsePerModelCallUsage(list []byte, depth int) {
 	var sum bulkhead.Usage
 	err := rawjson.EachElement(list, func(raw []byte) bool {
 		var iteration usageCounts
-		iteration.parseObject(raw, detailsObject, depth+1)
+		iteration.parseObject(raw, nestedUsageObject, depth+1)
 		u, valid := iteration.normalize(bulkhead.Messages)
 		sum.Add(u)
 		c.hasInvalidField = c.hasInvalidField || !valid
@@ -247,29 +249,29 @@ func (c *usageCounts) parseIterations(list []byte, depth int) {
 	if err != nil {
 		c.hasInvalidField = true
 	}
-	c.iterationsSum = sum
+	c.internalModelCallsUsage = sum
 }
 
-// breakdownLabels maps the labels by which Gemini and Bedrock split a token count, a media type or a
+// fieldKindByTokenLabel maps the labels by which Gemini and Bedrock split a token count, a media type or a
 // cache lifetime, to the kind of count. The table is read-only. Tokens with any other
 // label are text.
-var breakdownLabels = map[string]fieldKind{
+var fieldKindByTokenLabel = map[string]usageFieldKind{
 	"AUDIO": audioInput,
 	"IMAGE": imageInput,
 	"VIDEO": imageInput,
-	"1h":    cacheWriteHour,
-	"5m":    cacheWriteFiveMinutes,
+	"1h":    cacheWriteWithOneHourTTL,
+	"5m":    cacheWriteWithFiveMinuteTTL,
 }
 
-// parseBreakdown adds a JSON array of objects that each hold a label and a token count, as Gemini
+// parseLabeledTokenCounts adds a JSON array of objects that each hold a label and a token count, as Gemini
 // and Bedrock report them. listKind says which count the array breaks down.
-func (c *usageCounts) parseBreakdown(list []byte, listKind fieldKind) {
+func (c *usageCounts) parseLabeledTokenCounts(list []byte, listKind usageFieldKind) {
 	err := rawjson.EachElement(list, func(entry []byte) bool {
-		var kind fieldKind
+		var kind usageFieldKind
 		var n int64
 		err := rawjson.EachMember(entry, func(_ []byte, start, end int) bool {
 			if label, ok := rawjson.String(entry[start:end]); ok {
-				kind = breakdownLabels[label]
+				kind = fieldKindByTokenLabel[label]
 			} else if n, ok = rawjson.TokenCount(entry[start:end]); !ok {
 				c.hasInvalidField = true
 			}
@@ -279,9 +281,9 @@ func (c *usageCounts) parseBreakdown(list []byte, listKind fieldKind) {
 		switch {
 		case err != nil:
 			c.hasInvalidField = true
-		case kind == promptCount: // text, or an unknown label
+		case kind == promptTokenCount: // text, or an unknown label
 		case listKind == outputBreakdown && kind <= imageInput:
-			c.byKind[outputKindOf(kind)] += n
+			c.byKind[mediaOutputKindForInputKind(kind)] += n
 		case listKind == cacheReadBreakdown: // cached media is priced as a cache read
 			c.byKind[kind] -= n
 		default:
@@ -300,22 +302,22 @@ func (c *usageCounts) parseBreakdown(list []byte, listKind fieldKind) {
 func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, valid bool) {
 	cacheReads := max(c.byKind[cacheReadIncludedInPrompt], c.byKind[cacheReadExcludedFromPrompt])
 	cacheWrites := max(c.byKind[cacheWriteIncludedInPrompt], c.byKind[cacheWriteExcludedFromPrompt],
-		c.byKind[cacheWriteHour]+c.byKind[cacheWriteFiveMinutes])
+		c.byKind[cacheWriteWithOneHourTTL]+c.byKind[cacheWriteWithFiveMinuteTTL])
 	if endpoint == bulkhead.Embeddings {
-		return toDisjointTokenCounts(max(c.byKind[promptCount], c.byKind[uncachedPromptCount], c.byKind[totalCount]), cacheReads,
+		return toDisjointTokenCounts(max(c.byKind[promptTokenCount], c.byKind[uncachedPromptTokenCount], c.byKind[totalTokenCount]), cacheReads,
 			cacheWrites, 0, 0), !c.hasInvalidField
 	}
 
 	in := c.totalPromptTokens(cacheReads + cacheWrites)
 	out, hidden, consistent := c.totalOutputTokens(in)
 	u = toDisjointTokenCounts(in, cacheReads, cacheWrites, out, hidden)
-	moveTokens(&u.CacheWriteHour, &u.CacheWrite, c.byKind[cacheWriteHour])
-	moveTokens(&u.AudioInput, &u.Input, c.byKind[audioInput])
-	moveTokens(&u.ImageInput, &u.Input, c.byKind[imageInput])
-	moveTokens(&u.AudioOutput, &u.Output, c.byKind[audioOutput])
-	moveTokens(&u.ImageOutput, &u.Output, c.byKind[imageOutput])
-	if c.iterationsSum != (bulkhead.Usage{}) && c.iterationsSum.Total() > u.Total() {
-		u = c.iterationsSum
+	reclassifyTokens(&u.CacheWriteHour, &u.CacheWrite, c.byKind[cacheWriteWithOneHourTTL])
+	reclassifyTokens(&u.AudioInput, &u.Input, c.byKind[audioInput])
+	reclassifyTokens(&u.ImageInput, &u.Input, c.byKind[imageInput])
+	reclassifyTokens(&u.AudioOutput, &u.Output, c.byKind[audioOutput])
+	reclassifyTokens(&u.ImageOutput, &u.Output, c.byKind[imageOutput])
+	if c.internalModelCallsUsage != (bulkhead.Usage{}) && c.internalModelCallsUsage.Total() > u.Total() {
+		u = c.internalModelCallsUsage
 	}
 
 	u.WebSearches = c.byKind[webSearches]
@@ -324,8 +326,8 @@ func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, v
 	return u, consistent && !c.hasInvalidField
 }
 
-// moveTokens reclassifies up to n tokens: it subtracts them from the count *from and adds them to *to.
-func moveTokens(to, from *int64, n int64) {
+// reclassifyTokens reclassifies up to n tokens: it subtracts them from the count *from and adds them to *to.
+func reclassifyTokens(to, from *int64, n int64) {
 	n = max(min(n, *from), 0)
 	*to += n
 	*from -= n
@@ -334,13 +336,13 @@ func moveTokens(to, from *int64, n int64) {
 // totalPromptTokens returns the size of the whole prompt, including the cacheTokens that were read
 // from or written to the cache.
 func (c *usageCounts) totalPromptTokens(cacheTokens int64) int64 {
-	in := max(c.byKind[promptCount], c.byKind[uncachedPromptCount])
-	out := c.byKind[outputCount]
+	in := max(c.byKind[promptTokenCount], c.byKind[uncachedPromptTokenCount])
+	out := c.byKind[outputTokenCount]
 	thinking := max(c.byKind[reasoningIncludedInOutput], c.byKind[reasoningExcludedFromOutput])
-	unexplained := max(c.byKind[totalCount]-in-c.byKind[toolPromptCount]-out, 0) // tokens that appear only in the total
+	unexplained := max(c.byKind[totalTokenCount]-in-c.byKind[providerToolPromptTokenCount]-out, 0) // tokens that appear only in the total
 
 	onlyExtraCacheFields := c.byKind[cacheReadIncludedInPrompt]+c.byKind[cacheWriteIncludedInPrompt] == 0
-	totalAllowsExtra := c.byKind[promptCount] == 0 || c.byKind[totalCount] == 0 || unexplained >= cacheTokens
+	totalAllowsExtra := c.byKind[promptTokenCount] == 0 || c.byKind[totalTokenCount] == 0 || unexplained >= cacheTokens
 	namesImplyExtra := onlyExtraCacheFields && totalAllowsExtra
 	cacheIsExtra := c.promptExcludesCache || namesImplyExtra
 
@@ -365,15 +367,15 @@ func (c *usageCounts) totalPromptTokens(cacheTokens int64) int64 {
 	if cacheIsExtra || cacheTokens > in {
 		in += cacheTokens
 	}
-	return in + c.byKind[toolPromptCount]
+	return in + c.byKind[providerToolPromptTokenCount]
 }
 
 // totalOutputTokens returns the number of generated tokens and how many of them are hidden
 // reasoning, given a prompt of in tokens. consistent is false if the counts contradict each other.
 func (c *usageCounts) totalOutputTokens(in int64) (out, hidden int64, consistent bool) {
-	out = c.byKind[outputCount]
+	out = c.byKind[outputTokenCount]
 	hidden = max(c.byKind[reasoningIncludedInOutput], c.byKind[reasoningExcludedFromOutput])
-	unexplained := max(c.byKind[totalCount]-in-out, 0) // tokens that appear only in the total
+	unexplained := max(c.byKind[totalTokenCount]-in-out, 0) // tokens that appear only in the total
 	switch {
 	case out == 0 && hidden == 0: // the output count is missing
 		return unexplained, 0, true
@@ -381,7 +383,7 @@ func (c *usageCounts) totalOutputTokens(in int64) (out, hidden int64, consistent
 		return out + unexplained, unexplained, true
 	case unexplained >= hidden: // xAI excludes reasoning from the output count: docs.x.ai
 		return out + unexplained, unexplained, unexplained == hidden
-	case c.byKind[reasoningExcludedFromOutput] > 0 && c.byKind[totalCount] == 0,
+	case c.byKind[reasoningExcludedFromOutput] > 0 && c.byKind[totalTokenCount] == 0,
 		hidden/2 > out: // Perplexity's deep research excludes reasoning from both the output count and the total
 		return out + hidden, hidden, true
 	}

@@ -191,7 +191,7 @@ func mapStrings(v any, change func(string) string) any {
 	return v
 }
 
-func TestErrorsNameOnlyFieldsPresentInRequest(t *testing.T) {
+func TestClientErrorMentionsAFieldOnlyIfTheRequestContainsIt(t *testing.T) {
 	for field, want := range map[string]bool{
 		"messages": true, "tools[0].function.name": true, "messages.0.content": true, "max_completion_tokens": true, "temperature": true,
 		"top_k": false, "sk-abc": false, "tools[0].secret": false, "messages[12345]": false, strings.Repeat("model.", 11): false,

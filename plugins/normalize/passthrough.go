@@ -11,7 +11,7 @@ import (
 // Passthrough forwards a response of OpenAI's Responses API or Anthropic's Messages API unchanged,
 // and extracts its usage, its failure and its end on the way. It implements provider.Stream.
 type Passthrough struct {
-	reports           UsageReports
+	usageReports      UsageReports
 	estimator         provider.OutputEstimator
 	generationStopped bool // the model has stopped; further events are held back until usage is recorded
 	sawFinalEvent     bool // the final event has arrived
@@ -34,8 +34,8 @@ const messageStop = "event: message_stop\ndata: {\"type\":\"message_stop\"}\n\n"
 // NewPassthrough returns a Passthrough for the response to c.
 func NewPassthrough(c *provider.Call) *Passthrough {
 	return &Passthrough{
-		reports:   UsageReports{Endpoint: c.Endpoint, HourCache: bytes.Contains(c.Body, []byte(`"1h"`))},
-		estimator: provider.NewOutputEstimator(c),
+		usageReports: UsageReports{Endpoint: c.Endpoint, HourCache: bytes.Contains(c.Body, []byte(`"1h"`))},
+		estimator:    provider.NewOutputEstimator(c),
 	}
 }
 
@@ -67,8 +67,8 @@ func (s *Passthrough) Translate(batch []byte) (d provider.Delta, err error) {
 	if len(batch) == 0 && s.generationStopped && !s.sawFinalEvent {
 		s.sawFinalEvent, d.Terminal = true, []byte(messageStop)
 	}
-	d.Usage, d.UsageInvalid = s.reports.Usage()
-	d.Tier = s.reports.Tier()
+	d.Usage, d.UsageInvalid = s.usageReports.Usage()
+	d.Tier = s.usageReports.Tier()
 	d.Output, d.Done = s.estimator.Output(), s.sawFinalEvent
 	return d, nil
 }
@@ -76,8 +76,8 @@ func (s *Passthrough) Translate(batch []byte) (d provider.Delta, err error) {
 // Response extracts the usage or failure from a non-streaming response body.
 func (s *Passthrough) Response(body []byte) *provider.Response {
 	a := &provider.Response{Err: s.inspectEvent(body)}
-	a.Usage, a.UsageInvalid = s.reports.Usage()
-	a.Tier = s.reports.Tier()
+	a.Usage, a.UsageInvalid = s.usageReports.Usage()
+	a.Tier = s.usageReports.Tier()
 	return a
 }
 
@@ -96,18 +96,18 @@ func (s *Passthrough) inspectEvent(data []byte) *provider.Failure {
 		case "error":
 			errorObject = value
 		default:
-			s.reports.Add(key, value)
+			s.usageReports.Add(key, value)
 		}
 		return true
 	})
 	if err != nil {
-		return MarkUncharged(InvalidResponse(), s.estimator.Bytes(), &s.reports)
+		return MarkUncharged(InvalidResponse(), s.estimator.Bytes(), &s.usageReports)
 	}
 
 	event, isLifecycle := lifecycleEvents[kind]
 	if isLifecycle {
-		s.reports.Add([]byte("usage"), rawjson.Find(response, "usage"))
-		s.reports.Add([]byte("service_tier"), rawjson.Find(response, "service_tier"))
+		s.usageReports.Add([]byte("usage"), rawjson.Find(response, "usage"))
+		s.usageReports.Add([]byte("service_tier"), rawjson.Find(response, "service_tier"))
 	}
 	switch {
 	case event.fails && response != nil:
@@ -116,7 +116,7 @@ func (s *Passthrough) inspectEvent(data []byte) *provider.Failure {
 		errorObject = data
 	}
 	if event.fails || len(errorObject) > len("null") {
-		return MarkUncharged(ParseInlineFailure(errorObject), s.estimator.Bytes(), &s.reports)
+		return MarkUncharged(ParseInlineFailure(errorObject), s.estimator.Bytes(), &s.usageReports)
 	}
 
 	text := rawjson.TextBytes(delta, "type", "signature", "citation")

@@ -25,8 +25,8 @@ type errorPattern struct {
 
 // Short names for the most frequent codes in errorPatterns.
 const (
-	codeTooLong  = bulkhead.CodeContextLengthExceeded
-	codeNoCredit = bulkhead.CodeUpstreamQuotaExhausted
+	codePromptTooLong = bulkhead.CodeContextLengthExceeded
+	codeNoCredit      = bulkhead.CodeUpstreamQuotaExhausted
 )
 
 // errorPatterns is the read-only table of all error patterns. The first matching pattern that has a
@@ -50,50 +50,50 @@ var errorPatterns = [...]errorPattern{
 
 	// The prompt exceeds the context window.
 	// OpenAI, Azure, vLLM, SGLang, DeepSeek, OpenRouter, LiteLLM
-	{codeTooLong, `maximum context length (?:is|of) {limit}`},
+	{codePromptTooLong, `maximum context length (?:is|of) {limit}`},
 	// vLLM: vllm/v1/engine/input_processor.py
-	{codeTooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},
+	{codePromptTooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},
 	// SGLang: srt/managers/tokenizer_manager.py; Together
-	{codeTooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},
+	{codePromptTooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},
 	// LiteLLM, OpenRouter
-	{codeTooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`},
+	{codePromptTooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`},
 	// llama.cpp: tools/server/server-common.cpp
-	{codeTooLong, `\ntype=exceed_context_size_error\n`},
+	{codePromptTooLong, `\ntype=exceed_context_size_error\n`},
 	// llama.cpp, with 500 in older builds
-	{codeTooLong, `exceeds the available context size`},
+	{codePromptTooLong, `exceeds the available context size`},
 	// TGI, TEI: router/src/validation.rs
-	{codeTooLong, "`inputs` must have less than {limit} tokens. Given: {given}"},
+	{codePromptTooLong, "`inputs` must have less than {limit} tokens. Given: {given}"},
 	// TGI
-	{codeTooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},
+	{codePromptTooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},
 	// Mistral
-	{codeTooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`},
+	{codePromptTooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`},
 	// Ollama, Z.ai
-	{codeTooLong, `rompt too long`},
+	{codePromptTooLong, `rompt too long`},
 	// Ollama: embeddings
-	{codeTooLong, `input length exceeds the context length`},
+	{codePromptTooLong, `input length exceeds the context length`},
 	// Anthropic
-	{codeTooLong, `rompt is too long(?:: {given} tokens > {limit})?`},
+	{codePromptTooLong, `rompt is too long(?:: {given} tokens > {limit})?`},
 	// Anthropic, with max_tokens
-	{codeTooLong, `exceed context limit: \d+ \+ \d+ > {limit}`},
+	{codePromptTooLong, `exceed context limit: \d+ \+ \d+ > {limit}`},
 	// Gemini
-	{codeTooLong, `input token count (?:\({given}\) )?exceeds the maximum number of tokens(?: allowed \({limit})?`},
+	{codePromptTooLong, `input token count (?:\({given}\) )?exceeds the maximum number of tokens(?: allowed \({limit})?`},
 	// xAI
-	{codeTooLong, `maximum prompt length is {limit} but the request contains {given}`},
+	{codePromptTooLong, `maximum prompt length is {limit} but the request contains {given}`},
 	// LM Studio
-	{codeTooLong, `greater than the context length(?: \(n_keep: {given}\s*>= n_ctx: {limit})?`},
+	{codePromptTooLong, `greater than the context length(?: \(n_keep: {given}\s*>= n_ctx: {limit})?`},
 	// Moonshot
-	{codeTooLong, `exceeded model token limit: {limit} \(requested: {given}`},
+	{codePromptTooLong, `exceeded model token limit: {limit} \(requested: {given}`},
 	// Qwen
-	{codeTooLong, `ange of input length should be \[\d+, {limit}`},
+	{codePromptTooLong, `ange of input length should be \[\d+, {limit}`},
 	// Copilot
-	{codeTooLong, `token count of {given} exceeds the limit of {limit}`},
+	{codePromptTooLong, `token count of {given} exceeds the limit of {limit}`},
 	// Bedrock
-	{codeTooLong, `nput is too long for requested model`},
+	{codePromptTooLong, `nput is too long for requested model`},
 	// MiniMax
-	{codeTooLong, `context window exceeds limit`},
-	{codeTooLong, `=litellm.ContextWindowExceededError`},
+	{codePromptTooLong, `context window exceeds limit`},
+	{codePromptTooLong, `=litellm.ContextWindowExceededError`},
 	// OpenAI, Z.ai
-	{codeTooLong, `\ncode=(?:context_length_exceeded|model_context_window_exceeded)\n`},
+	{codePromptTooLong, `\ncode=(?:context_length_exceeded|model_context_window_exceeded)\n`},
 	{"", `total of (?:at least )?{given} tokens`},               // vLLM: vllm/renderers/params.py; SGLang
 	{"", `requested (?:about )?{given} tokens`},                 // vLLM, OpenRouter
 	{"", `resulted in {given} tokens`},                          // OpenAI
@@ -133,8 +133,8 @@ var errorPatterns = [...]errorPattern{
 	{"", `ry(?: again)? (?:in|after) {wait}`},                    // OpenAI "1.5s", Groq "1m23.4s", Azure "26 seconds"
 }
 
-// openAICodes matches the error codes of OpenAI's API that describe an invalid request.
-const openAICodes = `(?:invalid|unsupported|missing_required|unknown)_(?:value|type|parameter|json_schema|function_parameters|prompt)|` +
+// openAIInvalidRequestCodePattern matches the error codes of OpenAI's API that describe an invalid request.
+const openAIInvalidRequestCodePattern = `(?:invalid|unsupported|missing_required|unknown)_(?:value|type|parameter|json_schema|function_parameters|prompt)|` +
 	`(?:string|array|integer|decimal)_(?:above|below)_(?:max|min)_(?:length|value)|` +
 	`invalid_(?:base64_)?image(?:_url|_format|_mode)?|` +
 	`image_(?:too_large|too_small|parse_error|file_too_large|file_not_found|content_policy_violation)|` +
@@ -148,7 +148,7 @@ var compiledPatterns = sync.OnceValue(func() (p [len(errorPatterns)]*regexp.Rege
 	groups := strings.NewReplacer(
 		"{limit}", "(?P<limit>"+number+")",
 		"{given}", "(?P<given>"+number+")",
-		"{code}", "(?P<code>"+openAICodes+")",
+		"{code}", "(?P<code>"+openAIInvalidRequestCodePattern+")",
 		"{field}", `(?P<field>[\w.\[\]]+)`,
 		"{use}", `(?P<use>max_\w+_tokens)`,
 		"{wait}", "(?P<wait>(?:"+number+" ?[a-z]*)+)",
@@ -182,15 +182,15 @@ func matchErrorPatterns(text string) (code bulkhead.Code, groups map[string]stri
 
 const (
 	maxFlattenedErrorBytes = 8 << 10 // maximum bytes of an error body that are searched
-	maxValueSize           = 1 << 10 // maximum bytes of one JSON value in an error body
-	maxErrorDepth          = 8       // maximum JSON nesting depth of an error body
+	maxErrorJSONValueBytes = 1 << 10 // maximum bytes of one JSON value in an error body
+	maxErrorJSONDepth      = 8       // maximum JSON nesting depth of an error body
 )
 
 // flattenJSON writes an error body as lines of the form "name=value". The body may be an object, an
 // array, plain text, or JSON inside a string. Array elements get the name of their array. Fields
 // named "input" are skipped, because servers echo the request in them.
 func flattenJSON(out *strings.Builder, name string, raw []byte, depth int) {
-	if name == "input" || rawjson.IsNull(raw) || depth > maxErrorDepth || out.Len() > maxFlattenedErrorBytes {
+	if name == "input" || rawjson.IsNull(raw) || depth > maxErrorJSONDepth || out.Len() > maxFlattenedErrorBytes {
 		return
 	}
 	text, isString := rawjson.String(raw)
@@ -213,9 +213,9 @@ func flattenJSON(out *strings.Builder, name string, raw []byte, depth int) {
 		if notArray == nil {
 			return
 		}
-		text = string(raw[:min(len(raw), maxValueSize)])
+		text = string(raw[:min(len(raw), maxErrorJSONValueBytes)])
 	}
 
-	text = strings.ReplaceAll(text[:min(len(text), maxValueSize)], "\n", " ")
+	text = strings.ReplaceAll(text[:min(len(text), maxErrorJSONValueBytes)], "\n", " ")
 	out.WriteString(name + "=" + text + "\n")
 }

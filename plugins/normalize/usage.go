@@ -30,9 +30,9 @@ type UsageReports struct {
 	serviceTier         string         // the most recently reported service tier
 }
 
-// defaultTier is the internal name for any service tier that a provider bills at its standard price. It
+// standardPriceServiceTier is the internal name for any service tier that a provider bills at its standard price. It
 // distinguishes such a tier from "", which means that the provider reported none.
-const defaultTier = "usual"
+const standardPriceServiceTier = "usual"
 
 // parseTier converts a provider's service tier to its name in price books. Google prefixes its
 // names with ON_DEMAND, and Amazon wraps them in an object.
@@ -43,13 +43,15 @@ func parseTier(value []byte) string {
 	word, _ := rawjson.String(value)
 	word = strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(word), "on_demand"), "_")
 	if slices.Contains([]string{"", "auto", "default", "standard", "global", "not_available"}, word) {
-		return defaultTier
+		return standardPriceServiceTier
 	}
 	return word
 }
 
 // Tier returns the response's service tier as price books name it, or "" for the default tier.
-func (r *UsageReports) Tier() string { return strings.TrimPrefix(r.serviceTier, defaultTier) }
+func (r *UsageReports) Tier() string {
+	return strings.TrimPrefix(r.serviceTier, standardPriceServiceTier)
+}
 
 // Add processes one field of a response, an event or a choice. It ignores fields that do not
 // report usage.
@@ -77,19 +79,19 @@ func (r *UsageReports) Add(name, value []byte) {
 	}
 
 	var c usageCounts
-	c.parseObject(value, detailsObject, 0)
+	c.parseObject(value, nestedUsageObject, 0)
 	u, valid := c.normalize(r.Endpoint)
 	r.serviceTier = cmp.Or(c.serviceTier, r.serviceTier)
 	r.hasAnyTokenCount = r.hasAnyTokenCount || c.hasAnyTokenCount
 	r.hasImplausibleCount = r.hasImplausibleCount || !valid
-	if r.HourCache && c.byKind[cacheWriteHour]+c.byKind[cacheWriteFiveMinutes] == 0 && r.mergedUsage.CacheWrite == 0 {
-		moveTokens(&u.CacheWriteHour, &u.CacheWrite, u.CacheWrite)
+	if r.HourCache && c.byKind[cacheWriteWithOneHourTTL]+c.byKind[cacheWriteWithFiveMinuteTTL] == 0 && r.mergedUsage.CacheWrite == 0 {
+		reclassifyTokens(&u.CacheWriteHour, &u.CacheWrite, u.CacheWrite)
 	}
 	if r.mergedUsage == (bulkhead.Usage{}) {
 		r.mergedUsage = u
 		return
 	}
-	r.mergedUsage = mergeUsage(r.mergedUsage, u, complete, complete && c.byKind[promptCount]+c.byKind[totalCount] == 0)
+	r.mergedUsage = mergeUsage(r.mergedUsage, u, complete, complete && c.byKind[promptTokenCount]+c.byKind[totalTokenCount] == 0)
 }
 
 // AddChoices calls Add for each field of each choice in the "choices" array of a response.
@@ -145,7 +147,7 @@ func mergeUsage(earlier, later bulkhead.Usage, complete, disjoint bool) bulkhead
 		if c.Kind() == bulkhead.NonTokenUnits {
 			*u.Counter(c) = n
 		} else {
-			moveTokens(u.Counter(c), u.Counter(c.PriceFallback()), n)
+			reclassifyTokens(u.Counter(c), u.Counter(c.PriceFallback()), n)
 		}
 	}
 	return u

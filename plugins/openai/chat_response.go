@@ -19,8 +19,8 @@ var finishReasons = map[string]translate.FinishReason{
 	"content_filter": translate.Filtered,
 }
 
-// maxContentDepth is how deeply arrays of content parts may be nested.
-const maxContentDepth = 2
+// maxContentPartNestingDepth is how deeply arrays of content parts may be nested.
+const maxContentPartNestingDepth = 2
 
 // chatReader passes one chat completion to a translate.Writer. It maps the raw index of each tool
 // call to the call's ID. Both are needed to tell parallel calls apart, because some servers omit
@@ -77,9 +77,9 @@ func (r chatReader) readMessage(message []byte, w *translate.Writer) {
 	if isBlank(reasoning) { // some servers send the same reasoning under both names
 		reasoning = fields[1]
 	}
-	readContent(reasoning, w.Thinking, w, maxContentDepth)
-	readContent(fields[2], w.Text, w, maxContentDepth)
-	readContent(fields[3], w.Text, w, maxContentDepth)
+	readContent(reasoning, w.Thinking, w, maxContentPartNestingDepth)
+	readContent(fields[2], w.Text, w, maxContentPartNestingDepth)
+	readContent(fields[3], w.Text, w, maxContentPartNestingDepth)
 	_ = rawjson.EachElement(fields[4], func(call []byte) bool {
 		r.readToolCall(call, w)
 		return true

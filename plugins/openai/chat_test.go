@@ -133,7 +133,7 @@ func parseMessagesStream(t *testing.T, stream string) (blocks, stop string) {
 	return strings.TrimPrefix(blocks, ", "), stop
 }
 
-func TestContentParsingStopsAtDeepNesting(t *testing.T) {
+func TestDeeplyNestedMessageContentIsParsedOnlyToDepthLimit(t *testing.T) {
 	deep := strings.Repeat(`[{"text":`, 200_000) + `"x"` + strings.Repeat(`}]`, 200_000)
 	a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m"}`)},
 		&provider.UpstreamResponse{Status: 200, Body: []byte(`{"choices":[{"message":{"content":` + deep + `},"finish_reason":"stop"}]}`)})

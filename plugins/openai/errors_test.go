@@ -9,7 +9,7 @@ import (
 
 // OpenRouter reports errors with status 200, also inside a choice. A failure after partial output may
 // have been charged.
-func TestErrorsInSuccessfulResponseBecomeFailures(t *testing.T) {
+func TestErrorObjectInHTTP200ResponseIsReportedAsProviderError(t *testing.T) {
 	for body, want := range map[string]bulkhead.Code{
 		`{"error":{"message":"This model's maximum context length is 10 tokens","code":400}}`: bulkhead.CodeContextLengthExceeded,
 		`{"error":{"message":"x","code":429}}`:                                                bulkhead.CodeUpstreamRateLimited,

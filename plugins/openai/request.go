@@ -55,9 +55,9 @@ func locateFields(body []byte) (f requestFields, err error) {
 		case "reasoning_effort", "verbosity":
 			f.hasReasoningField = true
 		case "options":
-			f.recordNestedLimits(1, body, s)
+			f.recordNestedOutputLimits(1, body, s)
 		case "extra_body":
-			f.recordNestedLimits(2, body, s)
+			f.recordNestedOutputLimits(2, body, s)
 		default:
 			f.recordOutputLimit(0, key, s)
 		}
@@ -76,10 +76,10 @@ func (f *requestFields) recordOutputLimit(group int, key []byte, s byteRange) {
 	}
 }
 
-// recordNestedLimits records the positions of max_tokens and its equivalents in the nested JSON object at
+// recordNestedOutputLimits records the positions of max_tokens and its equivalents in the nested JSON object at
 // s. group says whether that object is the request's "options" or its "extra_body". It ignores a
 // value that is not an object.
-func (f *requestFields) recordNestedLimits(group int, body []byte, s byteRange) {
+func (f *requestFields) recordNestedOutputLimits(group int, body []byte, s byteRange) {
 	_ = rawjson.EachMember(s.slice(body), func(key []byte, start, end int) bool {
 		f.recordOutputLimit(group, key, byteRange{s.start + start, s.start + end})
 		return true
@@ -134,11 +134,11 @@ func passthroughRequest(c *provider.Call) (*provider.Request, error) {
 		edits = append(edits, rawjson.Edit{Start: f.model.start, End: f.model.end, Text: rawjson.Quote(c.Model)})
 	}
 	if c.Stream && (c.Endpoint == bulkhead.ChatCompletions || c.Endpoint == bulkhead.Completions) && c.Options["stream_usage"] != "off" {
-		if edits, err = requestStreamUsage(edits, c.Body, f.streamOptions); err != nil {
+		if edits, err = addIncludeUsageEdit(edits, c.Body, f.streamOptions); err != nil {
 			return nil, err
 		}
 	}
-	if c.MaxOutput > 0 && len(standardLimitFields(c)) > 0 {
+	if c.MaxOutput > 0 && len(standardMaxTokensFields(c)) > 0 {
 		if edits, err = clampOutputLimits(edits, c, &f); err != nil {
 			return nil, err
 		}
@@ -146,8 +146,8 @@ func passthroughRequest(c *provider.Call) (*provider.Request, error) {
 	return &provider.Request{Path: "/" + string(c.Endpoint), Header: header, Body: rawjson.Splice(c.Body, edits), Verbatim: true}, nil
 }
 
-// requestStreamUsage appends an edit that sets include_usage in the stream_options at s.
-func requestStreamUsage(edits []rawjson.Edit, body []byte, s byteRange) ([]rawjson.Edit, error) {
+// addIncludeUsageEdit appends an edit that sets include_usage in the stream_options at s.
+func addIncludeUsageEdit(edits []rawjson.Edit, body []byte, s byteRange) ([]rawjson.Edit, error) {
 	raw := s.slice(body)
 	if s.end == 0 {
 		return append(edits, rawjson.InsertMember(body, "stream_options", includeUsageOptions)), nil
@@ -180,7 +180,7 @@ func clampOutputLimits(edits []rawjson.Edit, c *provider.Call, f *requestFields)
 			return nil, invalidFieldError(name, "an integer")
 		}
 		isTopLevel := i < len(outputLimitNames)
-		if isTopLevel && slices.Contains(standardLimitFields(c), name) {
+		if isTopLevel && slices.Contains(standardMaxTokensFields(c), name) {
 			bounded = true
 		}
 		if n < 0 || n > c.MaxOutput {
@@ -190,22 +190,22 @@ func clampOutputLimits(edits []rawjson.Edit, c *provider.Call, f *requestFields)
 	if bounded {
 		return edits, nil
 	}
-	name := chooseLimitField(c, f)
+	name := chooseMaxTokensField(c, f)
 	if old := f.outputLimits[slices.Index(outputLimitNames[:], name)]; old.end != 0 { // present with the value null
 		return append(edits, rawjson.Edit{Start: old.start, End: old.end, Text: limit}), nil
 	}
 	return append(edits, rawjson.InsertMember(c.Body, name, limit)), nil
 }
 
-// standardLimitFields returns the output limit fields that OpenAI's API defines for c's endpoint.
-func standardLimitFields(c *provider.Call) []string {
+// standardMaxTokensFields returns the output limit fields that OpenAI's API defines for c's endpoint.
+func standardMaxTokensFields(c *provider.Call) []string {
 	return bulkhead.FindEndpoint(string(c.Endpoint)).MaxOutputFields
 }
 
-// chooseLimitField returns the field in which to add an output limit. For a chat that is max_tokens,
+// chooseMaxTokensField returns the field in which to add an output limit. For a chat that is max_tokens,
 // which every server supports, except that OpenAI's reasoning models require max_completion_tokens.
-func chooseLimitField(c *provider.Call, f *requestFields) string {
-	names := standardLimitFields(c)
+func chooseMaxTokensField(c *provider.Call, f *requestFields) string {
+	names := standardMaxTokensFields(c)
 	if name := c.Options["max_tokens_field"]; slices.Contains(names, name) {
 		return name
 	}

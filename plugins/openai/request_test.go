@@ -70,7 +70,7 @@ func TestReasoningModelsAreRecognizedByName(t *testing.T) {
 	}
 }
 
-func TestFieldsOfWrongTypeAreRejected(t *testing.T) {
+func TestRequestFieldsOfWrongJSONTypeAreRejected(t *testing.T) {
 	for body, param := range map[string]string{
 		`{"max_tokens":"100"}`: "max_tokens", `{"max_completion_tokens":1e9}`: "max_completion_tokens", `{"stream_options":[]}`: "stream_options",
 		`{"max_tokens":99999999999999999999}`: "max_tokens",

@@ -106,7 +106,7 @@ var recordedUsage = []struct {
 		bulkhead.Usage{Input: 40, CacheRead: 10, CacheWrite: 5, Output: 22}},
 }
 
-func TestUsageOfRealServersIsParsed(t *testing.T) {
+func TestTokenUsageIsParsedFromRecordedResponsesOfRealServers(t *testing.T) {
 	for _, s := range recordedUsage {
 		stream := openStream(t, `{}`, bulkhead.ChatCompletions, 0)
 		d := mustTranslate(t, stream, textEvent+"data: "+s.response+"\n\n"+doneLine)

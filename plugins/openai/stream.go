@@ -19,17 +19,17 @@ import (
 // back from the client until the usage is recorded. If text follows nevertheless, this provider's finish
 // reasons do not mark the end, and only [DONE] is terminal.
 type chunkStream struct {
-	call               *provider.Call
-	estimator          provider.OutputEstimator
-	requestedChoices   int           // number of choices that the request asks for
-	choices            []choiceState // choices that have appeared so far
-	commonFields       []byte        // JSON fields of the first chunk that every chunk repeats, such as its ID
-	reports            normalize.UsageReports
-	sawTextAfterFinish bool        // text followed the last finish_reason
-	holdingFinalEvents bool        // the response is ending, so further events wait in terminalEvents
-	done               bool        // the response is complete
-	dataEvents         eventBuffer // events to send to the client at once (Delta.Data)
-	terminalEvents     eventBuffer // closing events, held until usage is recorded (Delta.Terminal)
+	call                       *provider.Call
+	estimator                  provider.OutputEstimator
+	requestedChoices           int           // number of choices that the request asks for
+	choices                    []choiceState // choices that have appeared so far
+	fieldsRepeatedInEveryChunk []byte        // JSON fields of the first chunk that every chunk repeats, such as its ID
+	usageReports               normalize.UsageReports
+	sawTextAfterFinish         bool        // text followed the last finish_reason
+	holdingFinalEvents         bool        // the response is ending, so further events wait in heldFinalEvents
+	done                       bool        // the response is complete
+	eventsToSendNow            eventBuffer // events to send to the client at once (Delta.Data)
+	heldFinalEvents            eventBuffer // closing events, held until usage is recorded (Delta.Terminal)
 }
 
 // choiceState tracks one choice of a stream.
@@ -51,7 +51,7 @@ type indexedToolCall struct {
 func newChunkStream(c *provider.Call) *chunkStream {
 	n, meter := countChoices(c), provider.NewOutputEstimator(c)
 	meter.MaxTokens *= int64(n)
-	return &chunkStream{call: c, requestedChoices: n, estimator: meter, reports: normalize.UsageReports{Endpoint: c.Endpoint}}
+	return &chunkStream{call: c, requestedChoices: n, estimator: meter, usageReports: normalize.UsageReports{Endpoint: c.Endpoint}}
 }
 
 // Close implements provider.Stream.
@@ -59,8 +59,8 @@ func (*chunkStream) Close() {}
 
 // Translate implements provider.Stream.
 func (s *chunkStream) Translate(events []byte) (provider.Delta, error) {
-	s.dataEvents.reset(events)
-	s.terminalEvents.reset(events)
+	s.eventsToSendNow.reset(events)
+	s.heldFinalEvents.reset(events)
 	var fail *provider.Failure
 	for at := 0; at < len(events) && !s.done && fail == nil; {
 		event, _ := sse.CutEvent(events[at:])
@@ -69,15 +69,15 @@ func (s *chunkStream) Translate(events []byte) (provider.Delta, error) {
 	}
 	if len(events) == 0 && !s.done && s.countFinishedChoices() >= s.requestedChoices {
 		s.done = true
-		s.terminalEvents.appendCopy([]byte(doneEvent))
+		s.heldFinalEvents.appendCopy([]byte(doneEvent))
 	}
-	usage, usageInvalid := s.reports.Usage()
+	usage, usageInvalid := s.usageReports.Usage()
 	return provider.Delta{
-		Data:         s.dataEvents.bytes(),
-		Terminal:     s.terminalEvents.bytes(),
+		Data:         s.eventsToSendNow.bytes(),
+		Terminal:     s.heldFinalEvents.bytes(),
 		Usage:        usage,
 		UsageInvalid: usageInvalid,
-		Tier:         s.reports.Tier(),
+		Tier:         s.usageReports.Tier(),
 		Output:       s.estimator.Output(),
 		Done:         s.done,
 		Err:          fail,
@@ -104,7 +104,7 @@ func (s *chunkStream) handleEvent(raw []byte, at int) *provider.Failure {
 
 	c, err := s.parseChunk(e.Data)
 	if err != nil {
-		return normalize.MarkUncharged(normalize.InvalidResponse(), s.estimator.Bytes(), &s.reports)
+		return normalize.MarkUncharged(normalize.InvalidResponse(), s.estimator.Bytes(), &s.usageReports)
 	}
 	s.trackTextAndResponseEnd(&c)
 
@@ -113,18 +113,18 @@ func (s *chunkStream) handleEvent(raw []byte, at int) *provider.Failure {
 		if isBlank(c.errorValue) {
 			c.errorValue = e.Data
 		}
-		return normalize.MarkUncharged(normalize.ParseInlineFailure(c.errorValue), s.estimator.Bytes(), &s.reports)
+		return normalize.MarkUncharged(normalize.ParseInlineFailure(c.errorValue), s.estimator.Bytes(), &s.usageReports)
 	}
 	if c.numChoices <= 0 && !rawjson.IsNull(c.usage) && !s.call.IncludeUsage {
 		return nil // the gateway asked for this usage chunk, but the client did not
 	}
 
 	isSingleDataLine := len(raw) == len("data: \n\n")+len(e.Data)
-	if len(c.edits) == 0 && c.errorValue == nil && isSingleDataLine {
+	if len(c.jsonRepairs) == 0 && c.errorValue == nil && isSingleDataLine {
 		s.forwardUnchanged(at, at+len(raw))
 		return nil
 	}
-	data := rawjson.Splice(e.Data, c.edits)
+	data := rawjson.Splice(e.Data, c.jsonRepairs)
 	if c.errorValue != nil {
 		data = rawjson.RemoveMember(data, "error") // openai-go aborts even on a blank error
 	}
@@ -135,7 +135,7 @@ func (s *chunkStream) handleEvent(raw []byte, at int) *provider.Failure {
 // handleDone completes the response at the [DONE] event. It returns a failure if the response is empty.
 func (s *chunkStream) handleDone() *provider.Failure {
 	if len(s.choices) == 0 {
-		if f := emptyResponseFailure(&s.reports); f != nil {
+		if f := emptyResponseFailure(&s.usageReports); f != nil {
 			return f
 		}
 	}
@@ -152,9 +152,9 @@ func (s *chunkStream) trackTextAndResponseEnd(c *chunk) {
 	s.estimator.Add(c.textBytes)
 	if s.holdingFinalEvents && c.textBytes > 0 {
 		s.sawTextAfterFinish, s.holdingFinalEvents = true, false
-		if held := s.terminalEvents.bytes(); held != nil {
-			s.dataEvents.appendCopy(held)
-			s.terminalEvents.reset(s.terminalEvents.batch)
+		if held := s.heldFinalEvents.bytes(); held != nil {
+			s.eventsToSendNow.appendCopy(held)
+			s.heldFinalEvents.reset(s.heldFinalEvents.batch)
 		}
 	}
 	if !s.holdingFinalEvents && !s.sawTextAfterFinish {
@@ -187,7 +187,7 @@ func (s *chunkStream) addMissingFinishReasons() {
 			content = `"text":""`
 		}
 		index := strconv.FormatInt(c.index, 10)
-		s.send("data: {" + string(s.commonFields) + `"choices":[{"index":` + index + `,` + content + `,"finish_reason":"` +
+		s.send("data: {" + string(s.fieldsRepeatedInEveryChunk) + `"choices":[{"index":` + index + `,` + content + `,"finish_reason":"` +
 			reason + `"}]}` + "\n\n")
 	}
 }
@@ -195,28 +195,28 @@ func (s *chunkStream) addMissingFinishReasons() {
 // forwardUnchanged sends the bytes start..end of the current batch to the client.
 func (s *chunkStream) forwardUnchanged(start, end int) {
 	if s.holdingFinalEvents {
-		s.terminalEvents.appendRange(start, end)
+		s.heldFinalEvents.appendRange(start, end)
 	} else {
-		s.dataEvents.appendRange(start, end)
+		s.eventsToSendNow.appendRange(start, end)
 	}
 }
 
 // send sends a new or repaired event to the client.
 func (s *chunkStream) send(event string) {
 	if s.holdingFinalEvents {
-		s.terminalEvents.appendCopy([]byte(event))
+		s.heldFinalEvents.appendCopy([]byte(event))
 	} else {
-		s.dataEvents.appendCopy([]byte(event))
+		s.eventsToSendNow.appendCopy([]byte(event))
 	}
 }
 
 // chunk holds the parts of one event's data that the adapter needs.
 type chunk struct {
-	numChoices int            // length of the "choices" array; -1 if it is missing or null
-	textBytes  int64          // bytes of generated text
-	usage      []byte         // raw "usage" value
-	errorValue []byte         // raw "error" value of the chunk or of a choice; nil if there is none
-	edits      []rawjson.Edit // changes to the event's JSON that fix defects on which SDKs fail
+	numChoices  int            // length of the "choices" array; -1 if it is missing or null
+	textBytes   int64          // bytes of generated text
+	usage       []byte         // raw "usage" value
+	errorValue  []byte         // raw "error" value of the chunk or of a choice; nil if there is none
+	jsonRepairs []rawjson.Edit // changes to the event's JSON that fix defects on which SDKs fail
 }
 
 // parseChunk parses the data of one event, records its usage and collects the repairs that it needs.
@@ -225,7 +225,7 @@ func (s *chunkStream) parseChunk(data []byte) (c chunk, err error) {
 	var list byteRange
 	var parseErr error
 	err = rawjson.EachMember(data, func(key []byte, start, end int) bool {
-		s.reports.Add(key, data[start:end])
+		s.usageReports.Add(key, data[start:end])
 		switch string(key) {
 		case "choices":
 			list = byteRange{start, end}
@@ -245,11 +245,11 @@ func (s *chunkStream) parseChunk(data []byte) (c chunk, err error) {
 	switch {
 	case err != nil:
 	case c.numChoices < 0 && list.end > 0:
-		c.edits = append(c.edits, rawjson.Edit{Start: list.start, End: list.end, Text: "[]"})
+		c.jsonRepairs = append(c.jsonRepairs, rawjson.Edit{Start: list.start, End: list.end, Text: "[]"})
 	case c.numChoices < 0:
-		c.edits = append(c.edits, rawjson.InsertMember(data, "choices", "[]"))
-	case c.numChoices > 0 && s.commonFields == nil:
-		s.commonFields = commonChunkFields(data)
+		c.jsonRepairs = append(c.jsonRepairs, rawjson.InsertMember(data, "choices", "[]"))
+	case c.numChoices > 0 && s.fieldsRepeatedInEveryChunk == nil:
+		s.fieldsRepeatedInEveryChunk = commonChunkFields(data)
 	}
 	return c, err
 }
@@ -280,7 +280,7 @@ func (s *chunkStream) parseChoice(c *chunk, at int, raw []byte) error {
 	var tools bool
 	err := rawjson.EachMember(raw, func(key []byte, start, end int) bool {
 		value := raw[start:end]
-		s.reports.Add(key, value)
+		s.usageReports.Add(key, value)
 		switch string(key) {
 		case "index":
 			index = value
@@ -311,14 +311,14 @@ func (s *chunkStream) parseChoice(c *chunk, at int, raw []byte) error {
 		state.finished = false
 	}
 	if finish != nil && !rawjson.IsNull(finish) && isBlank(finish) {
-		c.edits = append(c.edits, rawjson.Edit{Start: at + reason.start, End: at + reason.end, Text: "null"})
+		c.jsonRepairs = append(c.jsonRepairs, rawjson.Edit{Start: at + reason.start, End: at + reason.end, Text: "null"})
 	}
 	if s.call.Endpoint == bulkhead.ChatCompletions {
 		if tools {
 			state.hasToolCalls = true
 			state.renumberToolCalls(c, at+delta.start, delta.slice(raw))
 		}
-		c.repairDelta(at, raw, delta, isFirst)
+		c.addMissingDeltaAndRole(at, raw, delta, isFirst)
 	}
 	return nil
 }
@@ -342,9 +342,9 @@ func (s *chunkStream) lookupChoice(index []byte) (c *choiceState, isFirst bool) 
 // toolCallsKey allows a cheap search for tool calls before a delta is parsed.
 var toolCallsKey = []byte(`"tool_calls"`)
 
-// repairDelta adds a delta to the chat choice raw if it has none, and a role to the first delta of
+// addMissingDeltaAndRole adds a delta to the chat choice raw if it has none, and a role to the first delta of
 // a choice. SDKs fail without them.
-func (c *chunk) repairDelta(at int, raw []byte, delta byteRange, isFirst bool) {
+func (c *chunk) addMissingDeltaAndRole(at int, raw []byte, delta byteRange, isFirst bool) {
 	value := delta.slice(raw)
 	missing, role := rawjson.IsNull(value), `"role":"assistant"`
 	if !isFirst {
@@ -352,13 +352,13 @@ func (c *chunk) repairDelta(at int, raw []byte, delta byteRange, isFirst bool) {
 	}
 	switch {
 	case missing && delta.end > 0:
-		c.edits = append(c.edits, rawjson.Edit{Start: at + delta.start, End: at + delta.end, Text: "{" + role + "}"})
+		c.jsonRepairs = append(c.jsonRepairs, rawjson.Edit{Start: at + delta.start, End: at + delta.end, Text: "{" + role + "}"})
 	case missing:
 		e := rawjson.InsertMember(raw, "delta", "{"+role+"}")
-		c.edits = append(c.edits, rawjson.Edit{Start: at + e.Start, End: at + e.End, Text: e.Text})
+		c.jsonRepairs = append(c.jsonRepairs, rawjson.Edit{Start: at + e.Start, End: at + e.End, Text: e.Text})
 	case isFirst && value[0] == '{' && rawjson.Find(value, "role") == nil:
 		e := rawjson.InsertMember(value, "role", `"assistant"`)
-		c.edits = append(c.edits, rawjson.Edit{Start: at + delta.start + e.Start, End: at + delta.start + e.End, Text: e.Text})
+		c.jsonRepairs = append(c.jsonRepairs, rawjson.Edit{Start: at + delta.start + e.Start, End: at + delta.start + e.End, Text: e.Text})
 	}
 }
 
@@ -386,7 +386,7 @@ func (s *choiceState) renumberToolCalls(c *chunk, at int, delta []byte) {
 		callOffset := at + cap(delta) - cap(call)
 		e.Start += callOffset
 		e.End += callOffset
-		c.edits = append(c.edits, e)
+		c.jsonRepairs = append(c.jsonRepairs, e)
 		return true
 	})
 }

@@ -191,7 +191,7 @@ func TestUnchangedEventsAreForwardedWithoutCopy(t *testing.T) {
 	}
 }
 
-func TestErrorEventsBecomeFailures(t *testing.T) {
+func TestErrorEventInStreamIsReportedAsProviderError(t *testing.T) {
 	for name, c := range map[string]struct {
 		endpoint bulkhead.Endpoint
 		event    string

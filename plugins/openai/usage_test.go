@@ -21,7 +21,7 @@ func parseUsage(t testing.TB, e bulkhead.Endpoint, members string) (*bulkhead.Us
 	return a.Usage, a.UsageInvalid
 }
 
-func TestInvalidUsageFieldDoesNotAffectOthers(t *testing.T) {
+func TestInvalidTokenCountInUsageDoesNotAffectOtherCounts(t *testing.T) {
 	type u = bulkhead.Usage
 	for _, c := range []struct {
 		in      string

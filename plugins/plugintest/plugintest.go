@@ -40,10 +40,10 @@ type Options struct {
 
 // Run runs the suite. Each subtest calls newAdapter, which must register its own cleanup.
 func Run(t *testing.T, newAdapter func(*testing.T) provider.Adapter, o Options) {
-	t.Run("info", func(t *testing.T) { testInfo(t, newAdapter(t)) })
+	t.Run("info", func(t *testing.T) { testAdapterInfo(t, newAdapter(t)) })
 	t.Run("request", func(t *testing.T) { testRequests(t, newAdapter(t)) })
 	t.Run("conversations", func(t *testing.T) { testConversations(t, newAdapter(t)) })
-	t.Run("errors", func(t *testing.T) { testFailures(t, newAdapter(t)) })
+	t.Run("errors", func(t *testing.T) { testProviderErrorResponses(t, newAdapter(t)) })
 	t.Run("garbage", func(t *testing.T) { testMalformedResponses(t, newAdapter(t)) })
 	t.Run("exchanges", func(t *testing.T) {
 		a := newAdapter(t)
@@ -54,7 +54,7 @@ func Run(t *testing.T, newAdapter func(*testing.T) provider.Adapter, o Options) 
 	t.Run("parallel", func(t *testing.T) { testConcurrentUse(t, newAdapter(t), o) })
 }
 
-func testInfo(t *testing.T, a provider.Adapter) {
+func testAdapterInfo(t *testing.T, a provider.Adapter) {
 	i := a.Info()
 	if !bulkhead.ValidName(i.Name) || i.Version == "" || len(i.Endpoints) == 0 {
 		t.Errorf("info is incomplete: %+v", i)
@@ -139,9 +139,9 @@ func testRequests(t *testing.T, a provider.Adapter) {
 // leakedCredential is a credential that the simulated provider quotes in its errors.
 const leakedCredential = "sk-proj-0123456789abcdef"
 
-// testFailures checks that every error status gives a failure that hides the provider's text and does
+// testProviderErrorResponses checks that every error status gives a failure that hides the provider's text and does
 // not blame the client's key or limits.
-func testFailures(t *testing.T, a provider.Adapter) {
+func testProviderErrorResponses(t *testing.T, a provider.Adapter) {
 	c := Sample(a.Info().Endpoints[0], false)
 	bodies := []string{
 		"", "<html>" + leakedCredential + "</html>", `{"error":"` + leakedCredential + `"}`,

@@ -21,7 +21,7 @@ import (
 
 // OpenAI's Go SDK is tested against two gateways: one with the echo adapter, and one with the openai
 // adapter that uses the first as its provider.
-func TestOfficialSDKWorksWithAdapters(t *testing.T) {
+func TestOpenAIGoSDKWorksWithEchoAndOpenAIAdapters(t *testing.T) {
 	directives := map[string]string{"directives": "true"}
 	direct := httptest.NewServer(&plugintest.Gateway{Adapter: echo.New(), Options: directives})
 	defer direct.Close()
@@ -35,7 +35,7 @@ func TestOfficialSDKWorksWithAdapters(t *testing.T) {
 			t.Run("tools", func(t *testing.T) { checkToolCalls(t, c) })
 			t.Run("completions", func(t *testing.T) { checkCompletions(t, c) })
 			t.Run("embeddings", func(t *testing.T) { checkEmbeddings(t, c) })
-			t.Run("responses", func(t *testing.T) { checkResponses(t, c) })
+			t.Run("responses", func(t *testing.T) { checkResponsesAPI(t, c) })
 			t.Run("failures", func(t *testing.T) { checkErrorStatuses(t, c) })
 		})
 	}
@@ -169,7 +169,7 @@ func checkEmbeddings(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-func checkResponses(t *testing.T, c openaisdk.Client) {
+func checkResponsesAPI(t *testing.T, c openaisdk.Client) {
 	p := responses.ResponseNewParams{Model: "tiny", Input: responses.ResponseNewParamsInputUnion{OfString: openaisdk.String("a b c")}}
 	r, err := c.Responses.New(context.Background(), p)
 	if err != nil {

@@ -14,9 +14,9 @@ const maxBytesPerToken = 16
 // estimate exceeds it only when the number of pieces, or the size at maxBytesPerToken, proves that
 // the provider has ignored the limit.
 type OutputEstimator struct {
-	MaxTokens  int64 // output limit of all choices together; 0 if there is none
-	textBytes  int64
-	pieceCount int64
+	MaxTokens      int64 // output limit of all choices together; 0 if there is none
+	textBytes      int64
+	textChunkCount int64
 }
 
 // NewOutputEstimator returns an estimator for the response to c. MaxTokens is the highest output
@@ -41,7 +41,7 @@ func NewOutputEstimator(c *Call) (m OutputEstimator) {
 func (e *OutputEstimator) Add(text int64) {
 	if text > 0 {
 		e.textBytes += text
-		e.pieceCount++
+		e.textChunkCount++
 	}
 }
 
@@ -54,5 +54,5 @@ func (e *OutputEstimator) Output() int64 {
 	if e.MaxTokens > 0 {
 		likely = max(min(likely, e.MaxTokens), e.textBytes/maxBytesPerToken)
 	}
-	return max(likely, e.pieceCount)
+	return max(likely, e.textChunkCount)
 }

@@ -20,8 +20,8 @@ type FormPart struct {
 	Start, End  int  // offsets of the part's content
 }
 
-// partNamePattern matches everything in a part's header that some parser could read as its name.
-var partNamePattern = regexp.MustCompile(`(?i)[;\s]name\s*([*=]"?[\w.\[\]-]+"?)`)
+// formPartNamePattern matches everything in a part's header that some parser could read as its name.
+var formPartNamePattern = regexp.MustCompile(`(?i)[;\s]name\s*([*=]"?[\w.\[\]-]+"?)`)
 
 var errInvalidForm = bulkhead.NewError(bulkhead.CodeInvalidRequest, "The request body is not a valid multipart form.")
 
@@ -84,6 +84,6 @@ func isUnambiguousHeader(header []byte, name string) bool {
 	if bytes.Count(header, []byte("\n")) != bytes.Count(header, []byte(crlf)) {
 		return false
 	}
-	names := partNamePattern.FindAllSubmatch(header, 2)
+	names := formPartNamePattern.FindAllSubmatch(header, 2)
 	return len(names) == 1 && string(bytes.ReplaceAll(names[0][1], []byte(`"`), nil)) == "="+name
 }

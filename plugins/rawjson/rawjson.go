@@ -272,13 +272,13 @@ func skipString(b []byte, i int) int {
 	}
 }
 
-// shortStringLength is the length up to which a plain loop is faster than bytes.IndexByte. Nearly all
+// maxLengthForBytewiseQuoteSearch is the length up to which a plain loop is faster than bytes.IndexByte. Nearly all
 // keys are shorter.
-const shortStringLength = 16
+const maxLengthForBytewiseQuoteSearch = 16
 
 // indexQuote returns the offset of the first double quote at or after i, or -1.
 func indexQuote(b []byte, i int) int {
-	end := min(i+shortStringLength, len(b))
+	end := min(i+maxLengthForBytewiseQuoteSearch, len(b))
 	for ; i < end; i++ {
 		if b[i] == '"' {
 			return i

@@ -19,7 +19,7 @@ func TestTokenCountAcceptsOnlyPlainIntegers(t *testing.T) {
 	}
 }
 
-func TestEachMemberLocatesValues(t *testing.T) {
+func TestEachMemberReportsByteOffsetsOfJSONObjectValues(t *testing.T) {
 	in := ` { "a" : [1,{"b":"]}"}] , "mod\u0065l":"x\"y\\" ,"n":null,"u":{"v":-1.5e3}}`
 	var got []string
 	if err := EachMember([]byte(in), func(key []byte, start, end int) bool {

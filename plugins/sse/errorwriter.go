@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// maxFieldLength is the length in bytes of the longest value that findField returns.
-const maxFieldLength = 128
+// maxExtractedJSONValueLength is the length in bytes of the longest value that findField returns.
+const maxExtractedJSONValueLength = 128
 
 // ErrorWriter produces the events that end a partially sent stream with an error. In the
 // Responses API those events must repeat the response's ID and continue its sequence numbers, so
@@ -59,12 +59,12 @@ func (w *ErrorWriter) Observe(sent []byte) {
 }
 
 // findField returns the string or number that follows the first occurrence of quotedKey in data.
-// It returns "" if the value is missing, null, truncated or longer than maxFieldLength. Text
+// It returns "" if the value is missing, null, truncated or longer than maxExtractedJSONValueLength. Text
 // inside a JSON string cannot match the key, because its quotes are escaped.
 func findField(data []byte, quotedKey string) string {
 	_, value, _ := bytes.Cut(data, []byte(quotedKey))
 	value = bytes.TrimPrefix(bytes.TrimLeft(value, ": "), []byte(`"`))
-	end := bytes.IndexAny(value[:min(len(value), maxFieldLength+1)], "\",} \r\n")
+	end := bytes.IndexAny(value[:min(len(value), maxExtractedJSONValueLength+1)], "\",} \r\n")
 	if end < 0 || string(value[:end]) == "null" {
 		return ""
 	}

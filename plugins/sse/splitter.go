@@ -19,8 +19,8 @@ import (
 // line from exhausting the worker's memory.
 const MaxEventSize = 32 << 20
 
-// maxRetainedBuffer is the largest buffer capacity in bytes that a Splitter keeps between events.
-const maxRetainedBuffer = 256 << 10
+// maxRetainedBufferBytes is the largest buffer capacity in bytes that a Splitter keeps between events.
+const maxRetainedBufferBytes = 256 << 10
 
 // ErrEventTooLong is returned for an event of more than MaxEventSize bytes.
 var ErrEventTooLong = errors.New("server-sent event longer than 32 MiB")
@@ -58,7 +58,7 @@ func (s *Splitter) Feed(p []byte) ([]byte, error) {
 	}
 	if s.eventStart > 0 {
 		rest := s.buf[s.eventStart:]
-		if cap(s.buf) > maxRetainedBuffer && len(rest) < maxRetainedBuffer {
+		if cap(s.buf) > maxRetainedBufferBytes && len(rest) < maxRetainedBufferBytes {
 			s.buf = nil // release the memory of a large event
 		}
 		s.buf = append(s.buf[:0], rest...)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSplitterIsIndependentOfChunking(t *testing.T) {
+func TestSSESplitterYieldsSameEventsHoweverInputIsChunked(t *testing.T) {
 	for _, c := range []struct {
 		name, in, out, flush string
 	}{

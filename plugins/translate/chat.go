@@ -23,9 +23,9 @@ var chatTemplates = apiTemplates{
 		},
 	},
 	stopEvents:  chatChunk("", `"$reason"`),
-	usageEvent:  "data: " + chatPrefix + `.chunk","choices":[],"usage":$usage}` + "\n\n",
+	usageEvent:  "data: " + chatCompletionJSONPrefix + `.chunk","choices":[],"usage":$usage}` + "\n\n",
 	finalEvents: "data: [DONE]\n\n",
-	responseBody: chatPrefix + `","choices":[{"index":0,"message":{"role":"assistant","content":$content,"refusal":null$optionalFields},` +
+	responseBody: chatCompletionJSONPrefix + `","choices":[{"index":0,"message":{"role":"assistant","content":$content,"refusal":null$optionalFields},` +
 		`"logprobs":null,"finish_reason":"$reason"}],"usage":$usage}`,
 	usageFormat: `{"prompt_tokens":%[1]d,"completion_tokens":%[5]d,"total_tokens":%[7]d,` +
 		`"prompt_tokens_details":{"cached_tokens":%[3]d,"cache_write_tokens":%[4]d},` +
@@ -40,12 +40,12 @@ var chatTemplates = apiTemplates{
 	},
 }
 
-// chatPrefix is the start of a chat completion or chunk, up to the middle of its "object" value.
-const chatPrefix = `{"id":"chatcmpl-$id","created":$created,"model":$model,"object":"chat.completion`
+// chatCompletionJSONPrefix is the start of a chat completion or chunk, up to the middle of its "object" value.
+const chatCompletionJSONPrefix = `{"id":"chatcmpl-$id","created":$created,"model":$model,"object":"chat.completion`
 
 // chatChunk returns the template of a chunk with the given delta fields and finish reason.
 func chatChunk(members, reason string) string {
-	return "data: " + chatPrefix + `.chunk","choices":[{"index":0,"delta":{` + members + `},` +
+	return "data: " + chatCompletionJSONPrefix + `.chunk","choices":[{"index":0,"delta":{` + members + `},` +
 		`"logprobs":null,"finish_reason":` + reason + "}]$nullUsage}\n\n"
 }
 

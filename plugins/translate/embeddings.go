@@ -47,7 +47,7 @@ func EmbeddingsResponse(c *provider.Call, vectors []json.RawMessage, usage []byt
 	body, err := json.Marshal(Object{
 		"object": "list",
 		"data":   data,
-		"model":  json.RawMessage(clientModel(c)),
+		"model":  json.RawMessage(requestedModelNameJSON(c)),
 		"usage":  Object{"prompt_tokens": tokens, "total_tokens": tokens},
 	})
 

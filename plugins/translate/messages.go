@@ -4,29 +4,29 @@ package translate
 // and /build-with-claude/streaming).
 var messagesTemplates = apiTemplates{
 	callIDPrefix: "toolu_",
-	startEvents:  typedEvent("message_start", `"message":`+messageObject("", "null", "null")),
+	startEvents:  typedEventTemplate("message_start", `"message":`+messageObject("", "null", "null")),
 	blocks: [numBlockKinds]blockTemplates{
 		textBlock: {
-			openEvents:   typedEvent("content_block_start", `"index":$i,"content_block":$item`),
-			delta:        typedEvent("content_block_delta", `"index":$i,"delta":{"type":"text_delta","text":$text}`),
-			closeEvents:  typedEvent("content_block_stop", `"index":$i`),
+			openEvents:   typedEventTemplate("content_block_start", `"index":$i,"content_block":$item`),
+			delta:        typedEventTemplate("content_block_delta", `"index":$i,"delta":{"type":"text_delta","text":$text}`),
+			closeEvents:  typedEventTemplate("content_block_stop", `"index":$i`),
 			completeItem: `{"type":"text","text":$text}`,
 		},
 		thinkingBlock: {
-			openEvents: typedEvent("content_block_start", `"index":$i,"content_block":$item`),
-			delta:      typedEvent("content_block_delta", `"index":$i,"delta":{"type":"thinking_delta","thinking":$text}`),
-			closeEvents: typedEvent("content_block_delta", `"index":$i,"delta":{"type":"signature_delta","signature":$signature}`) +
-				typedEvent("content_block_stop", `"index":$i`),
+			openEvents: typedEventTemplate("content_block_start", `"index":$i,"content_block":$item`),
+			delta:      typedEventTemplate("content_block_delta", `"index":$i,"delta":{"type":"thinking_delta","thinking":$text}`),
+			closeEvents: typedEventTemplate("content_block_delta", `"index":$i,"delta":{"type":"signature_delta","signature":$signature}`) +
+				typedEventTemplate("content_block_stop", `"index":$i`),
 			completeItem: `{"type":"thinking","thinking":$text,"signature":$signature}`,
 		},
 		toolCallBlock: {
-			openEvents:   typedEvent("content_block_start", `"index":$i,"content_block":$item`),
-			delta:        typedEvent("content_block_delta", `"index":$i,"delta":{"type":"input_json_delta","partial_json":$text}`),
-			closeEvents:  typedEvent("content_block_stop", `"index":$i`),
+			openEvents:   typedEventTemplate("content_block_start", `"index":$i,"content_block":$item`),
+			delta:        typedEventTemplate("content_block_delta", `"index":$i,"delta":{"type":"input_json_delta","partial_json":$text}`),
+			closeEvents:  typedEventTemplate("content_block_stop", `"index":$i`),
 			completeItem: `{"type":"tool_use","id":$call,"name":$name,"input":$input}`,
 		},
 	},
-	finalEvents: typedEvent("message_delta", `"delta":{"stop_reason":"$reason","stop_sequence":$sequence},"usage":$usage`) +
+	finalEvents: typedEventTemplate("message_delta", `"delta":{"stop_reason":"$reason","stop_sequence":$sequence},"usage":$usage`) +
 		"event: message_stop\ndata: {\"type\":\"message_stop\"}\n\n",
 	responseBody: messageObject("$items", `"$reason"`, "$sequence"),
 	usageFormat:  `{"input_tokens":%[2]d,"cache_creation_input_tokens":%[4]d,"cache_read_input_tokens":%[3]d,"output_tokens":%[5]d}`,
@@ -47,7 +47,7 @@ func messageObject(content, stopReason, sequence string) string {
 		`],"stop_reason":` + stopReason + `,"stop_sequence":` + sequence + `,"usage":$usage}`
 }
 
-// typedEvent returns the template of an event whose data has the type name, followed by members.
-func typedEvent(name, members string) string {
+// typedEventTemplate returns the template of an event whose data has the type name, followed by members.
+func typedEventTemplate(name, members string) string {
 	return "event: " + name + "\ndata: {\"type\":\"" + name + `",` + members + "}\n\n"
 }

@@ -70,8 +70,8 @@ func findTracerWordsAndCacheBreakpoints(text []byte) []string {
 	return all
 }
 
-// failedResultPattern matches a tool result that is marked as failed.
-var failedResultPattern = regexp.MustCompile(`"is_error":true|"status":"error"|"response":\{"error"`)
+// failedToolResultPattern matches a tool result that is marked as failed.
+var failedToolResultPattern = regexp.MustCompile(`"is_error":true|"status":"error"|"response":\{"error"`)
 
 // firstOccurrenceIndexes returns for each ID the index of its first occurrence, so that lists can be
 // compared after IDs were rewritten.
@@ -128,7 +128,7 @@ func TestTranslationFromEveryClientAPIToEveryProviderKeepsAllContent(t *testing.
 				case !slices.Equal(findTracerWordsAndCacheBreakpoints(got), findTracerWordsAndCacheBreakpoints([]byte(strings.Join(want, " ")))):
 					t.Fatalf("seed %d, %s to %s: %s\n%s\ngot  %s\nwant %s", seed, e, to.name, raw, r.Body, findTracerWordsAndCacheBreakpoints(got), want)
 				case !r.Verbatim && slices.ContainsFunc(turn.Messages, func(m translate.Message) bool { return m.Role == translate.System }) != slices.ContainsFunc(r.Changed, func(field string) bool { return strings.Contains(field, "[") }),
-					len(failedResultPattern.FindAll(got, -1)) != len(failedResultPattern.FindAll(raw, -1)) && !slices.Contains(r.Changed, "is_error"), lost != slices.Contains(r.Changed, "cache_control"):
+					len(failedToolResultPattern.FindAll(got, -1)) != len(failedToolResultPattern.FindAll(raw, -1)) && !slices.Contains(r.Changed, "is_error"), lost != slices.Contains(r.Changed, "cache_control"):
 					t.Fatalf("seed %d, %s to %s: %s\n%s\nnobody says what is lost: %s", seed, e, to.name, raw, r.Body, r.Changed)
 				case !slices.Equal(firstOccurrenceIndexes(callIDPattern.FindAllString(string(got), -1)), firstOccurrenceIndexes(calls)):
 					t.Fatalf("seed %d, %s to %s: %s\n%s\nthe ids are not those of %s", seed, e, to.name, raw, r.Body, calls)

@@ -121,7 +121,7 @@ func (p *parser) parseFormat(o jsonObject) {
 	case "json_object":
 		p.request.Format = &Format{}
 	case "json_schema":
-		in := o.nestedOrSelf("json_schema")
+		in := o.firstNestedObjectOrSelf("json_schema")
 		name := in.takeString("name") // a Messages format has no name and is always strict
 		p.request.Format = &Format{Name: name, Schema: in.takeRaw("schema"), Strict: in.takeBool("strict") || name == ""}
 	default:

@@ -137,9 +137,9 @@ func (o jsonObject) takeStrings(name string) []string {
 	return takeValue[[]string](o, name, "a string or a list of strings")
 }
 
-// nestedOrSelf returns the first of the named fields that holds an object, or o if none does. The
+// firstNestedObjectOrSelf returns the first of the named fields that holds an object, or o if none does. The
 // APIs differ in whether they nest such fields.
-func (o jsonObject) nestedOrSelf(names ...string) jsonObject {
+func (o jsonObject) firstNestedObjectOrSelf(names ...string) jsonObject {
 	for _, name := range names {
 		if o.peekFirstByte(name) == "{" {
 			return o.takeObject(name)

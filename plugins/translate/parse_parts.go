@@ -95,7 +95,7 @@ func (o jsonObject) parsePart(kind string) Part {
 		}
 		p.Text = strings.Join(texts, "\n\n")
 	case "tool_use", "function_call", "custom_tool_call":
-		in := o.nestedOrSelf("function", "custom")
+		in := o.firstNestedObjectOrSelf("function", "custom")
 		p.Kind = ToolCall
 		p.ID = cmp.Or(o.takeString("call_id"), o.takeString("id"))
 		p.Name = in.takeToolName()
@@ -142,7 +142,7 @@ func (o jsonObject) takeCacheTTL() string {
 
 // parseMedia parses o as an image, document or audio part.
 func (o jsonObject) parseMedia() *Media {
-	in := o.nestedOrSelf("source", "image_url", "file", "input_audio")
+	in := o.firstNestedObjectOrSelf("source", "image_url", "file", "input_audio")
 	m := &Media{
 		Type: in.takeString("media_type"),
 		Data: in.takeString("data"),
@@ -176,7 +176,7 @@ func (o jsonObject) parseMedia() *Media {
 
 // parseTool parses a tool definition. For a namespace it parses each tool in it.
 func (p *parser) parseTool(o jsonObject, namespace string) {
-	kind, in := o.takeString("type"), o.nestedOrSelf("function", "custom")
+	kind, in := o.takeString("type"), o.firstNestedObjectOrSelf("function", "custom")
 	if !slices.Contains([]string{"", "function", "custom", "namespace"}, kind) {
 		p.rejectField(o.fieldPath("type"), "function for this provider, not "+kind)
 	}
@@ -207,7 +207,7 @@ func (o jsonObject) convertCustomTool(t *Tool) {
 	t.Schema = []byte(`{"type":"object","properties":{"input":{"type":"string"}},"required":["input"],"additionalProperties":false}`)
 	format := o.takeObject("format")
 	format.takeRaw("type")
-	grammar := format.nestedOrSelf("grammar")
+	grammar := format.firstNestedObjectOrSelf("grammar")
 	if definition := grammar.takeString("definition"); definition != "" {
 		t.Description += "\n\nThe input follows this grammar (" + grammar.takeString("syntax") + "):\n" + definition
 	}
@@ -216,7 +216,7 @@ func (o jsonObject) convertCustomTool(t *Tool) {
 // takeToolName returns the namespace-qualified tool name of a tool definition, call or choice.
 func (o jsonObject) takeToolName() string {
 	o.takeRaw("type")
-	in := o.nestedOrSelf("function", "custom")
+	in := o.firstNestedObjectOrSelf("function", "custom")
 	name := qualifyToolName(in.takeString("namespace"), in.takeString("name"))
 	if name == "" {
 		o.rejectField(in.fieldPath("name"), "the name of a tool")
@@ -235,7 +235,7 @@ func qualifyToolName(namespace, name string) string {
 
 // parseToolChoice parses tool_choice and parallel_tool_calls.
 func (p *parser) parseToolChoice(o jsonObject) {
-	c, choice := &p.request.ToolChoice, o.nestedOrSelf("tool_choice")
+	c, choice := &p.request.ToolChoice, o.firstNestedObjectOrSelf("tool_choice")
 	kind := o.takeString("tool_choice") + choice.takeString("type")
 
 	// Take parallel_tool_calls only if it is false. True is the default and is reported as dropped.
@@ -243,7 +243,7 @@ func (p *parser) parseToolChoice(o jsonObject) {
 	p.request.NoParallelCalls = disabledByOpenAIField || choice.takeBool("disable_parallel_tool_use")
 
 	if kind == "allowed_tools" {
-		allowed := choice.nestedOrSelf("allowed_tools")
+		allowed := choice.firstNestedObjectOrSelf("allowed_tools")
 		kind = allowed.takeString("mode")
 		allowed.forEachObject("tools", func(o jsonObject) { c.Only = append(c.Only, o.takeToolName()) })
 	}

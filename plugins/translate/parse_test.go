@@ -29,7 +29,7 @@ func summarize(t *Request) string {
 		b.WriteString("\n")
 	}
 	for _, tool := range t.Tools {
-		fmt.Fprintf(&b, "tool %s %q %s strict=%t%s\n", tool.Name, tool.Description, tool.Schema, tool.Strict, summarizeCache(tool.Cache))
+		fmt.Fprintf(&b, "tool %s %q %s strict=%t%s\n", tool.Name, tool.Description, tool.Schema, tool.Strict, summarizeCacheBreakpoint(tool.Cache))
 	}
 	if c := t.ToolChoice; c.None || c.Required || c.Only != nil || t.NoParallelCalls {
 		fmt.Fprintf(&b, "choice none=%t must=%t only=%v one=%t\n", c.None, c.Required, c.Only, t.NoParallelCalls)
@@ -49,23 +49,23 @@ func summarize(t *Request) string {
 func summarizePart(p Part) string {
 	switch p.Kind {
 	case Text:
-		return fmt.Sprintf("%q", p.Text) + summarizeCache(p.Cache)
+		return fmt.Sprintf("%q", p.Text) + summarizeCacheBreakpoint(p.Cache)
 	case Thinking:
 		return fmt.Sprintf("thinking(%q %s)", p.Text, p.Signature)
 	case ToolCall:
-		return fmt.Sprintf("call(%s %s %s)", p.ID, p.Name, p.Arguments) + summarizeCache(p.Cache)
+		return fmt.Sprintf("call(%s %s %s)", p.ID, p.Name, p.Arguments) + summarizeCacheBreakpoint(p.Cache)
 	case ToolResult:
 		inner := ""
 		for _, p := range p.Parts {
 			inner += " " + summarizePart(p)
 		}
-		return fmt.Sprintf("result(%s %s failed=%t%s)", p.ID, p.Name, p.Failed, inner) + summarizeCache(p.Cache)
+		return fmt.Sprintf("result(%s %s failed=%t%s)", p.ID, p.Name, p.Failed, inner) + summarizeCacheBreakpoint(p.Cache)
 	}
 	m := p.Media
-	return fmt.Sprintf("%s(%s %s%s%s %s)", [...]string{Image: "image", Document: "document", Audio: "audio"}[p.Kind], m.Type, m.Data, m.URL, m.ID, m.Name) + summarizeCache(p.Cache)
+	return fmt.Sprintf("%s(%s %s%s%s %s)", [...]string{Image: "image", Document: "document", Audio: "audio"}[p.Kind], m.Type, m.Data, m.URL, m.ID, m.Name) + summarizeCacheBreakpoint(p.Cache)
 }
 
-func summarizeCache(mark string) string {
+func summarizeCacheBreakpoint(mark string) string {
 	if mark == "" {
 		return ""
 	}
@@ -179,7 +179,7 @@ func TestParseRequestHandlesEachClientAPI(t *testing.T) {
 	}
 }
 
-func TestLowestOutputLimitIsUsed(t *testing.T) {
+func TestLowestOfSeveralMaxTokensLimitsIsUsed(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][3]int64{{0, 0, 0}, {5, 0, 5}, {0, 7, 7}, {5, 7, 5}, {7, 5, 5}} {
 		body := `{"input":"q","max_output_tokens":` + fmt.Sprint(c[0]) + `}`

@@ -85,5 +85,5 @@ func responseObject(state, details, output, usage string) string {
 // responsesEvent returns the template of the event "response.NAME" with a sequence number,
 // followed by members.
 func responsesEvent(name, members string) string {
-	return typedEvent("response."+name, `"sequence_number":$number,`+members)
+	return typedEventTemplate("response."+name, `"sequence_number":$number,`+members)
 }

@@ -150,14 +150,14 @@ func writeChat(t *Request) jsonMap {
 	if t.Reasoning != nil {
 		out["reasoning_effort"] = t.Reasoning.Effort
 	}
-	out["tools"], out["tool_choice"] = tools, openAIChoice(t, jsonMap{"type": "function", "function": jsonMap{"name": "f0"}})
+	out["tools"], out["tool_choice"] = tools, encodeOpenAIToolChoice(t, jsonMap{"type": "function", "function": jsonMap{"name": "f0"}})
 	if t.NoParallelCalls {
 		out["parallel_tool_calls"] = false
 	}
 	return out
 }
 
-func openAIChoice(t *Request, named jsonMap) any {
+func encodeOpenAIToolChoice(t *Request, named jsonMap) any {
 	switch {
 	case t.ToolChoice.None:
 		return "none"
@@ -220,7 +220,7 @@ func writeResponses(t *Request) jsonMap {
 	if t.Reasoning != nil {
 		out["reasoning"] = jsonMap{"effort": t.Reasoning.Effort}
 	}
-	out["input"], out["tools"], out["tool_choice"] = items, tools, openAIChoice(t, jsonMap{"type": "function", "name": "f0"})
+	out["input"], out["tools"], out["tool_choice"] = items, tools, encodeOpenAIToolChoice(t, jsonMap{"type": "function", "name": "f0"})
 	if t.NoParallelCalls {
 		out["parallel_tool_calls"] = false
 	}

@@ -32,7 +32,7 @@ func BuildResponse(c *provider.Call, write func(*Writer) error) (*provider.Respo
 	}
 	w.Done()
 
-	response := &provider.Response{Usage: w.usage, UsageInvalid: w.usageInvalid, Tier: w.reports.Tier(), Err: w.failure}
+	response := &provider.Response{Usage: w.usage, UsageInvalid: w.usageInvalid, Tier: w.usageReports.Tier(), Err: w.failure}
 	if w.failure == nil {
 		response.Body = []byte(w.expandTemplate(w.templates.responseBody, new(block), ""))
 	}
@@ -75,8 +75,8 @@ func (s *stream) Translate(events []byte) (provider.Delta, error) {
 		Terminal:     s.finalEventData.Bytes(),
 		Usage:        s.usage,
 		UsageInvalid: s.usageInvalid,
-		Tier:         s.reports.Tier(),
-		Output:       s.estimator.Output(),
+		Tier:         s.usageReports.Tier(),
+		Output:       s.outputTokenEstimator.Output(),
 		Done:         s.done,
 		Err:          s.failure,
 	}, nil
@@ -85,14 +85,14 @@ func (s *stream) Translate(events []byte) (provider.Delta, error) {
 // newWriter returns a Writer for the API of c's endpoint.
 func newWriter(c *provider.Call) *Writer {
 	w := &Writer{
-		ID:             strings.ToLower(rand.Text()),
-		Created:        time.Now().Unix(),
-		call:           c,
-		templates:      templatesByEndpoint[c.Endpoint],
-		templateVars:   map[string]string{"model": clientModel(c)},
-		singleToolCall: disablesParallelCalls(c.Body),
-		reports:        normalize.UsageReports{Endpoint: c.Endpoint},
-		estimator:      provider.NewOutputEstimator(c),
+		ID:                   strings.ToLower(rand.Text()),
+		Created:              time.Now().Unix(),
+		call:                 c,
+		templates:            templatesByEndpoint[c.Endpoint],
+		templateVars:         map[string]string{"model": requestedModelNameJSON(c)},
+		allowOnlyOneToolCall: disablesParallelCalls(c.Body),
+		usageReports:         normalize.UsageReports{Endpoint: c.Endpoint},
+		outputTokenEstimator: provider.NewOutputEstimator(c),
 	}
 	if c.IncludeUsage {
 		w.templateVars["nullUsage"] = `,"usage":null`
@@ -100,8 +100,8 @@ func newWriter(c *provider.Call) *Writer {
 	return w
 }
 
-// clientModel returns the model name that the client requested, as a JSON string.
-func clientModel(c *provider.Call) string {
+// requestedModelNameJSON returns the model name that the client requested, as a JSON string.
+func requestedModelNameJSON(c *provider.Call) string {
 	return cmp.Or(string(rawjson.Find(c.Body, "model")), rawjson.Quote(c.Model))
 }
 
@@ -118,12 +118,12 @@ func (w *Writer) abort(err error) {
 	errors.As(err, &f)
 	if w.failure == nil {
 		w.failure = f.Failure
-		w.failure.NotCharged = w.estimator.Bytes() == 0 && (w.usage == nil || w.usage.Total() == 0)
+		w.failure.NotCharged = w.outputTokenEstimator.Bytes() == 0 && (w.usage == nil || w.usage.Total() == 0)
 	}
 }
 
-// completeRunesLength returns the length of text without an incomplete UTF-8 sequence at its end.
-func completeRunesLength(text []byte) int {
+// lengthWithoutTrailingPartialRune returns the length of text without an incomplete UTF-8 sequence at its end.
+func lengthWithoutTrailingPartialRune(text []byte) int {
 	for n := max(len(text)-utf8.UTFMax, 0); n < len(text); n++ {
 		if !utf8.FullRune(text[n:]) {
 			return n

@@ -81,11 +81,11 @@ func (w *Writer) expandTemplate(template string, b *block, s string) string {
 		case "item":
 			return w.expandTemplate(w.templates.blocks[b.kind].completeItem, b, s)
 		case "items":
-			return w.joinItems(textBlock, customToolCallBlock, ",")
+			return w.renderAndJoinBlocks(textBlock, customToolCallBlock, ",")
 		case "content":
-			return rawjson.Quote(w.joinItems(textBlock, textBlock, ""))
+			return rawjson.Quote(w.renderAndJoinBlocks(textBlock, textBlock, ""))
 		case "optionalFields":
-			return w.optionalMessageFields()
+			return w.renderReasoningAndToolCallFields()
 		case "usage":
 			return w.renderUsage()
 		}
@@ -93,9 +93,9 @@ func (w *Writer) expandTemplate(template string, b *block, s string) string {
 	})
 }
 
-// joinItems renders as JSON the response's content blocks (text, thinking, tool calls) whose kind is in
+// renderAndJoinBlocks renders as JSON the response's content blocks (text, thinking, tool calls) whose kind is in
 // the range from..to, and joins them with separator.
-func (w *Writer) joinItems(from, to blockKind, separator string) string {
+func (w *Writer) renderAndJoinBlocks(from, to blockKind, separator string) string {
 	var items []string
 	for _, b := range w.blocks {
 		if from <= b.kind && b.kind <= to {
@@ -105,14 +105,14 @@ func (w *Writer) joinItems(from, to blockKind, separator string) string {
 	return strings.Join(items, separator)
 }
 
-// optionalMessageFields returns the reasoning_content and tool_calls fields of a chat message, each
+// renderReasoningAndToolCallFields returns the reasoning_content and tool_calls fields of a chat message, each
 // with a leading comma, if the response has such content.
-func (w *Writer) optionalMessageFields() (members string) {
-	if s := w.joinItems(thinkingBlock, thinkingBlock, ""); s != "" {
+func (w *Writer) renderReasoningAndToolCallFields() (members string) {
+	if s := w.renderAndJoinBlocks(thinkingBlock, thinkingBlock, ""); s != "" {
 		members = `,"reasoning_content":` + rawjson.Quote(s)
 	}
 	if w.toolCallCount > 0 {
-		members += `,"tool_calls":[` + w.joinItems(toolCallBlock, customToolCallBlock, ",") + "]"
+		members += `,"tool_calls":[` + w.renderAndJoinBlocks(toolCallBlock, customToolCallBlock, ",") + "]"
 	}
 	return members
 }
@@ -128,7 +128,7 @@ func (w *Writer) renderUsage() string {
 		u.Input = rawjson.TextBytes(w.call.Body)/4 + 1
 	}
 	if u.OutputTokens() == 0 {
-		u.Output = w.estimator.Output()
+		u.Output = w.outputTokenEstimator.Output()
 	}
 	if !w.hasFinishReason { // LangChain adds up the usage of the first and last events, so avoid double counting
 		u.Output, u.Reasoning = 0, 0

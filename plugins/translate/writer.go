@@ -46,33 +46,33 @@ type Writer struct {
 	ID      string
 	Created int64
 
-	call           *provider.Call
-	templates      *apiTemplates
-	nonStreaming   bool              // the response is one JSON document, so no events are written
-	singleToolCall bool              // drop tool calls after the first, because few providers can disable parallel calls
-	templateVars   map[string]string // values of response-wide placeholders, such as $model, in the templates
+	call                 *provider.Call
+	templates            *apiTemplates
+	nonStreaming         bool              // the response is one JSON document, so no events are written
+	allowOnlyOneToolCall bool              // drop tool calls after the first, because few providers can disable parallel calls
+	templateVars         map[string]string // values of response-wide placeholders, such as $model, in the templates
 
 	blocks            []*block
 	openBlockIndex    int    // index of the block being streamed; later blocks are buffered tool calls
 	toolCallCount     int    // number of tool calls so far
 	pendingWhitespace string // whitespace that has arrived after the last block and has not been sent
 
-	reason          FinishReason
-	hasFinishReason bool // a finish reason has arrived and no content has followed it
-	done            bool // the response has ended successfully
-	failure         *provider.Failure
-	usage           *bulkhead.Usage // nil until the provider reports usage
-	usageInvalid    bool            // part of a usage report was implausible
-	reports         normalize.UsageReports
-	estimator       provider.OutputEstimator
-	nextSequence    int // sequence number of the next event
+	finishReason         FinishReason
+	hasFinishReason      bool // a finish reason has arrived and no content has followed it
+	done                 bool // the response has ended successfully
+	failure              *provider.Failure
+	usage                *bulkhead.Usage // nil until the provider reports usage
+	usageInvalid         bool            // part of a usage report was implausible
+	usageReports         normalize.UsageReports
+	outputTokenEstimator provider.OutputEstimator
+	nextSequence         int // sequence number of the next event
 
 	data, finalEventData bytes.Buffer // pending output: events to send now, and events that end the response
 }
 
 const (
 	maxPendingWhitespaceBytes = 1 << 10 // bytes of leading whitespace that are held back before a text block opens
-	maxBlocks                 = 1 << 12 // maximum number of content blocks in one response
+	maxContentBlocks          = 1 << 12 // maximum number of content blocks in one response
 )
 
 // blockKind identifies the type of a content block. The kinds of tool calls sort last.
@@ -135,7 +135,7 @@ func (w *Writer) Signature(signature string) {
 // ToolCall begins a tool call. key distinguishes it from other calls that are in progress, and is
 // passed to Arguments. If id is empty or was already used, the Writer generates an ID.
 func (w *Writer) ToolCall(key, id, name string) {
-	exceedsCallLimit := w.singleToolCall && w.toolCallCount > 0
+	exceedsCallLimit := w.allowOnlyOneToolCall && w.toolCallCount > 0
 	if w.failure != nil || exceedsCallLimit {
 		return
 	}
@@ -169,7 +169,7 @@ func (w *Writer) Arguments(key, piece string) {
 			return
 		}
 	}
-	if !w.singleToolCall && strings.TrimSpace(piece) != "" {
+	if !w.allowOnlyOneToolCall && strings.TrimSpace(piece) != "" {
 		w.abort(nil)
 	}
 }
@@ -188,7 +188,7 @@ func (w *Writer) Finish(reason FinishReason, sequence string) {
 		reason, w.templateVars["sequence"] = stoppedAtSequence, rawjson.Quote(sequence)
 	}
 
-	w.reason = reason
+	w.finishReason = reason
 	w.templateVars["reason"] = w.templates.finishReasons[reason]
 	w.templateVars["state"] = reason.status()
 	w.hasFinishReason = true
@@ -204,8 +204,8 @@ func (w *Writer) Usage(u bulkhead.Usage) { w.usage = &u }
 // AddUsageReport passes a field of the provider's response to normalize.UsageReports.Add, which
 // ignores fields that do not report usage.
 func (w *Writer) AddUsageReport(name string, value []byte) {
-	w.reports.Add([]byte(name), value)
-	u, suspect := w.reports.Usage()
+	w.usageReports.Add([]byte(name), value)
+	u, suspect := w.usageReports.Usage()
 	if u != nil {
 		w.usage = u
 	}
@@ -259,11 +259,11 @@ func (w *Writer) ensureOpenBlock(k blockKind) *block {
 func (w *Writer) appendBlock(b *block) {
 	w.ensureStarted()
 	w.hasFinishReason = false
-	w.reason = Stopped
+	w.finishReason = Stopped
 	w.pendingWhitespace = ""
 
 	b.index = len(w.blocks)
-	if b.index >= maxBlocks {
+	if b.index >= maxContentBlocks {
 		w.abort(nil)
 	}
 	b.templateVars["i"] = strconv.Itoa(b.index)
@@ -276,14 +276,14 @@ func (w *Writer) appendBlock(b *block) {
 
 // appendText appends piece to the text of b and sends it if b is the open block.
 func (w *Writer) appendText(b *block, piece string) {
-	w.estimator.Add(int64(len(piece)))
-	if w.estimator.Bytes() > sse.MaxEventSize {
+	w.outputTokenEstimator.Add(int64(len(piece)))
+	if w.outputTokenEstimator.Bytes() > sse.MaxEventSize {
 		w.abort(nil)
 		return
 	}
 	b.text = append(b.text, piece...)
 	if b.index == w.openBlockIndex && b.kind != customToolCallBlock {
-		w.flushText(b, completeRunesLength(b.text))
+		w.flushText(b, lengthWithoutTrailingPartialRune(b.text))
 	}
 }
 
@@ -303,7 +303,7 @@ func (w *Writer) flushText(b *block, end int) {
 // tool call, if any.
 func (w *Writer) closeBlock() {
 	b := w.blocks[w.openBlockIndex]
-	b.templateVars["status"] = w.reason.status()
+	b.templateVars["status"] = w.finishReason.status()
 	if b.kind >= toolCallBlock {
 		w.finishToolCallArguments(b)
 	}
@@ -327,7 +327,7 @@ func (w *Writer) finishToolCallArguments(b *block) {
 	if len(bytes.TrimSpace(b.text)) == 0 {
 		b.text = append(b.text, "{}"...)
 	}
-	if !isJSONObject(b.text) && w.reason.status() == "completed" {
+	if !isJSONObject(b.text) && w.finishReason.status() == "completed" {
 		w.abort(nil)
 	}
 	if b.kind == customToolCallBlock {

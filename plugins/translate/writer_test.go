@@ -340,7 +340,7 @@ func TestTranslatedResponseIsValidAndKeepsAllContentInEveryClientAPI(t *testing.
 
 var updateGolden = flag.Bool("update", false, "rewrite the golden files")
 
-func TestResponsesMatchGoldenFiles(t *testing.T) {
+func TestTranslatedResponsesMatchGoldenFiles(t *testing.T) {
 	for name, say := range map[string]writerStep{
 		"text": func(w *translate.Writer) {
 			w.Text("Hello ")

@@ -86,7 +86,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		now = p.Now
 	}
 	c := Charge{ID: r.Header.Get("X-Client-Request-Id"), At: now(), Fault: NoFault}
-	rng := p.randomFor(c.ID)
+	rng := p.randomSourceForRequestID(c.ID)
 	if !p.NoFaults {
 		n := rng.IntN(1000)
 		for _, rate := range faultsPerThousand {
@@ -134,8 +134,8 @@ func (p *Provider) recordCharge(c Charge) {
 	p.charges = append(p.charges, c)
 }
 
-// randomFor returns the deterministic random source for the attempt with the given ID.
-func (p *Provider) randomFor(id string) *rand.Rand {
+// randomSourceForRequestID returns the deterministic random source for the attempt with the given ID.
+func (p *Provider) randomSourceForRequestID(id string) *rand.Rand {
 	h := fnv.New64a()
 	io.WriteString(h, p.Name+"\x00"+id)
 	return rand.New(rand.NewPCG(h.Sum64(), 0))

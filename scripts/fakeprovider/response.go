@@ -22,9 +22,9 @@ func (p *Provider) respond(w http.ResponseWriter, r *http.Request, c *Charge, st
 	write := chatResponse
 	switch {
 	case strings.HasSuffix(r.URL.Path, "/messages"):
-		write = messagesResponse
+		write = messagesAPIResponse
 	case strings.HasSuffix(r.URL.Path, "/responses"):
-		write = responsesResponse
+		write = responsesAPIResponse
 	}
 	parts := write(c, stream)
 	w.Header().Set("Content-Type", "application/json")
@@ -113,8 +113,8 @@ func chatResponse(c *Charge, stream bool) []string {
 	return append(out, "data: [DONE]\n\n")
 }
 
-// responsesResponse is like chatResponse for the Responses API.
-func responsesResponse(c *Charge, stream bool) []string {
+// responsesAPIResponse is like chatResponse for the Responses API.
+func responsesAPIResponse(c *Charge, stream bool) []string {
 	usage, text := openAIUsage(c, "input", "output", c.Tokens[Output]), textChunks(c.Tokens[Output])
 	if c.Fault == MissingUsage {
 		usage = "null"
@@ -161,8 +161,8 @@ func anthropicUsage(c *Charge, out int64) string {
 		t[UncachedInput], t[CacheWrite5m]+t[CacheWrite1h], t[CacheRead], t[CacheWrite5m], t[CacheWrite1h], out, t[WebSearches])
 }
 
-// messagesResponse is like chatResponse for Anthropic's Messages API.
-func messagesResponse(c *Charge, stream bool) []string {
+// messagesAPIResponse is like chatResponse for Anthropic's Messages API.
+func messagesAPIResponse(c *Charge, stream bool) []string {
 	text := textChunks(c.Tokens[Output])
 	message := func(content, stop, usage string) string {
 		return fmt.Sprintf(`{"id":"msg_1","type":"message","role":"assistant","model":"%s","content":[%s],`+

@@ -105,7 +105,7 @@ func TestTroubleshootingGuideListsEveryInternalAndUnavailableErrorCode(t *testin
 	}
 }
 
-func TestTroubleshootingCoversEveryExitStatus(t *testing.T) {
+func TestTroubleshootingGuideListsEveryProcessExitStatus(t *testing.T) {
 	constant := regexp.MustCompile(`(?m)^\s+[eE]xit[A-Z]\w+\s+= (\d)`)
 	var statuses []string
 	for name, text := range readFiles(t, ".go") {

@@ -92,8 +92,8 @@ func TestPackagesDoNotLinkForbiddenDependencies(t *testing.T) {
 	}
 }
 
-// adapterImports are the packages that every adapter may import.
-const adapterImports = ". plugins/normalize plugins/provider plugins/rawjson plugins/sse plugins/translate"
+// importsAllowedForAdapters are the packages that every adapter may import.
+const importsAllowedForAdapters = ". plugins/normalize plugins/provider plugins/rawjson plugins/sse plugins/translate"
 
 // allowedImports lists, separated by spaces, the packages of this module that a package may import
 // directly; "." is the root package. A package without a row is restricted only by forbiddenDependencies.
@@ -124,17 +124,17 @@ var allowedImports = []struct {
 	{"gpu/agent", "it only forwards calls to a driver", "gpu"},
 	{"gpu/devices", "it only names and creates the driver's device files", ""},
 
-	{"plugins/anthropic", "an adapter only translates", adapterImports},
-	{"plugins/bedrock", "an adapter only translates; Claude on Bedrock uses Anthropic's API", adapterImports + " plugins/anthropic"},
-	{"plugins/echo", "an adapter only translates", adapterImports},
-	{"plugins/gemini", "an adapter only translates", adapterImports},
+	{"plugins/anthropic", "an adapter only translates", importsAllowedForAdapters},
+	{"plugins/bedrock", "an adapter only translates; Claude on Bedrock uses Anthropic's API", importsAllowedForAdapters + " plugins/anthropic"},
+	{"plugins/echo", "an adapter only translates", importsAllowedForAdapters},
+	{"plugins/gemini", "an adapter only translates", importsAllowedForAdapters},
 	{"plugins/normalize", "it parses providers' reports and is independent of adapters", ". plugins/provider plugins/rawjson plugins/sse"},
-	{"plugins/openai", "an adapter only translates", adapterImports},
+	{"plugins/openai", "an adapter only translates", importsAllowedForAdapters},
 	{"plugins/provider", "it defines the adapter interface", ". plugins/rawjson"},
 	{"plugins/rawjson", "it only locates values in JSON", "."},
 	{"plugins/sdk", "plugin authors import it", ". plugins/provider plugins/sdk/wire"},
 	{"plugins/sse", "the supervisor imports it too", ". plugins/rawjson"},
-	{"plugins/translate", "it handles the clients' APIs and no provider's", adapterImports},
+	{"plugins/translate", "it handles the clients' APIs and no provider's", importsAllowedForAdapters},
 
 	{"supervisor/internal/console", "it is a client of the admin API, so authorization and auditing apply to all its actions",
 		". configs/documents configs/manifest supervisor/internal/admin/client supervisor/internal/admin/wire " +

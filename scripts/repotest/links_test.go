@@ -10,7 +10,7 @@ import (
 	"unicode"
 )
 
-func TestLinksLeadToExistingFilesAndHeadings(t *testing.T) {
+func TestMarkdownLinksLeadToExistingFilesAndHeadings(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s:"]+)\)`)
 	pages := readFiles(t, ".md")
 	for page, text := range pages {
@@ -85,7 +85,7 @@ func TestTestsCitedInDocumentsAndMakefileExist(t *testing.T) {
 
 // The language of a code block determines how it is tested: "sh" blocks are run, and in "console"
 // blocks only the commands and flags are checked.
-func TestCodeBlocksOfUserPagesHaveKnownLanguage(t *testing.T) {
+func TestCodeBlocksInUserDocumentationDeclareAKnownLanguage(t *testing.T) {
 	known := []string{"sh", "console", "yaml", "json", "python", "js", "text"}
 	fence := regexp.MustCompile("(?m)^```(.*)$")
 	for page, text := range readFiles(t, ".md") {

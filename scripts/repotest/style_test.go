@@ -25,7 +25,7 @@ func TestSourceCodeDoesNotPackSeveralStatementsIntoOneLine(t *testing.T) {
 func styleViolation(node ast.Node) string {
 	switch node := node.(type) {
 	case *ast.IfStmt:
-		if hasInitUnusedByCondition(node) {
+		if hasInitStatementUnrelatedToCondition(node) {
 			return "move the statement out of the if header"
 		}
 	case *ast.AssignStmt:
@@ -41,9 +41,9 @@ func styleViolation(node ast.Node) string {
 	return ""
 }
 
-// hasInitUnusedByCondition reports whether the header of stmt has a statement whose result the condition
+// hasInitStatementUnrelatedToCondition reports whether the header of stmt has a statement whose result the condition
 // does not use.
-func hasInitUnusedByCondition(stmt *ast.IfStmt) bool {
+func hasInitStatementUnrelatedToCondition(stmt *ast.IfStmt) bool {
 	if stmt.Init == nil {
 		return false
 	}

@@ -65,7 +65,7 @@ func benchmarkCommand(measure func(*bench) error) func(*options) error {
 func (b *bench) runAll() error {
 	steps := []func() error{b.measureCPUCost}
 	if !b.short {
-		steps = append(steps, b.measureMasking)
+		steps = append(steps, b.measurePersonalDataMasking)
 	}
 	steps = append(steps, b.measureNoisyNeighbors, b.measureCluster, b.measureColdStarts)
 	for _, step := range steps {
@@ -73,7 +73,7 @@ func (b *bench) runAll() error {
 			return err
 		}
 	}
-	printKeyLookupBenchmark()
+	printAPIKeyLookupBenchmark()
 	return nil
 }
 
@@ -93,9 +93,9 @@ func (b *bench) printEnvironment() {
 	}
 }
 
-// createMeteredTenant creates a tenant on the single node with all limits and prices enabled, and
+// createTenantWithLimitsAndPrices creates a tenant on the single node with all limits and prices enabled, and
 // returns its API key.
-func (b *bench) createMeteredTenant(name string) (string, error) {
+func (b *bench) createTenantWithLimitsAndPrices(name string) (string, error) {
 	key, err := b.createTenant(b.node.CLI(), testbed.Tenant{Name: name, Limits: veryHighTenantLimitsYAML})
 	if err != nil {
 		return "", err
@@ -103,18 +103,18 @@ func (b *bench) createMeteredTenant(name string) (string, error) {
 	return key, b.node.CLI().Apply(benchPrices)
 }
 
-// fullOrShort returns full, or short if the flag -short is set.
-func fullOrShort[T any](b *bench, full, short T) T {
+// valueForFullOrShortRun returns full, or short if the flag -short is set.
+func valueForFullOrShortRun[T any](b *bench, full, short T) T {
 	if b.short {
 		return short
 	}
 	return full
 }
 
-// measureInTurns sends the same load to each target in turn, for the given number of rounds, so
+// measureTargetsAlternately sends the same load to each target in turn, for the given number of rounds, so
 // that changes in the machine's speed affect all alike. A warm-up comes first. The results are
 // indexed like targets.
-func (b *bench) measureInTurns(targets []loadTarget, rounds int, warmUp string, flags ...string) ([]loadResults, error) {
+func (b *bench) measureTargetsAlternately(targets []loadTarget, rounds int, warmUp string, flags ...string) ([]loadResults, error) {
 	for _, to := range targets {
 		if _, err := b.runLoad(to.withoutCPUMeasurement(), slices.Concat(flags, []string{"-d", warmUp})...); err != nil {
 			return nil, err
@@ -203,8 +203,8 @@ func measureSyncedWrites(dir string, duration time.Duration) (record.LoadResult,
 	return record.LoadResult{OK: len(latencies), P50: record.Quantile(latencies, 0.5), P99: record.Quantile(latencies, 0.99)}, nil
 }
 
-// printKeyLookupBenchmark runs the Go benchmark of API key lookups, if the toolchain is available.
-func printKeyLookupBenchmark() {
+// printAPIKeyLookupBenchmark runs the Go benchmark of API key lookups, if the toolchain is available.
+func printAPIKeyLookupBenchmark() {
 	fmt.Println("\nLookup of one API key among a million, which the gateway does for every request")
 	out, err := exec.Command("go", "test", "-run", "^$", "-bench", "Lookup1M/table|Lookup1M/map", "-benchmem",
 		"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable").CombinedOutput()

@@ -34,13 +34,13 @@ func (b *bench) measureCluster() error {
 
 	cb := &clusterBench{bench: b, cluster: c, keysByTenant: map[string]string{}}
 	for _, step := range []func() error{
-		cb.setUp, cb.measurePlannedOperations, cb.measureFailovers, cb.createPinnedTenants, cb.measureForwarding, cb.measureReplication,
+		cb.setUp, cb.measureDrainsAndLeadershipTransfers, cb.measureFailovers, cb.createPinnedTenants, cb.measureForwarding, cb.measureReplication,
 	} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
-	if b.failOnBystanderErrors && cb.unaffectedTenantErrors > 0 {
+	if b.failOnUnaffectedTenantErrors && cb.unaffectedTenantErrors > 0 {
 		return fmt.Errorf("%d requests of unaffected tenants failed during node losses and floods", cb.unaffectedTenantErrors)
 	}
 	return nil
@@ -68,7 +68,7 @@ func (b *clusterBench) setUp() error {
 
 // addTenant creates a tenant with all limits and stores its key. pinnedTo may be nil.
 func (b *clusterBench) addTenant(name string, dedicated bool, pinnedTo *node) error {
-	tenant := testbed.Tenant{Name: name, Limits: veryHighTenantLimitsYAML, ExtraSpec: tierSpec(dedicated)}
+	tenant := testbed.Tenant{Name: name, Limits: veryHighTenantLimitsYAML, ExtraSpec: tenantTierYAML(dedicated)}
 	if pinnedTo != nil {
 		tenant.ExtraSpec += ", placement: {labels: {seat: " + pinnedTo.ID + "}}"
 	}
@@ -98,8 +98,8 @@ func (b *clusterBench) printComparison(title string, names []string, targets []l
 		title, "conns", "req/s", "p50 ms", "p99 ms", "CPU us", "req/s", "p50", "p99", "CPU")
 
 	for _, connections := range []string{"1", "32"} {
-		results, err := b.measureInTurns(targets, fullOrShort(b.bench, 3, 1), fullOrShort(b.bench, "2s", "300ms"),
-			"-c", connections, "-d", fullOrShort(b.bench, "6s", "1s"), "-drain", fullOrShort(b.bench, "1500ms", "300ms"),
+		results, err := b.measureTargetsAlternately(targets, valueForFullOrShortRun(b.bench, 3, 1), valueForFullOrShortRun(b.bench, "2s", "300ms"),
+			"-c", connections, "-d", valueForFullOrShortRun(b.bench, "6s", "1s"), "-drain", valueForFullOrShortRun(b.bench, "1500ms", "300ms"),
 			"-max-tokens", "256")
 		if err != nil {
 			return fmt.Errorf("%s: %w", title, err)
@@ -133,11 +133,11 @@ func (b *clusterBench) measureForwarding() error {
 // measureReplication prints the cost of three journal replicas compared with a single node, and
 // the effect of a flood on another tenant in each configuration.
 func (b *clusterBench) measureReplication() error {
-	singleKeyA, err := b.createMeteredTenant("single-a")
+	singleKeyA, err := b.createTenantWithLimitsAndPrices("single-a")
 	if err != nil {
 		return err
 	}
-	singleKeyB, err := b.createMeteredTenant("single-b")
+	singleKeyB, err := b.createTenantWithLimitsAndPrices("single-b")
 	if err != nil {
 		return err
 	}
@@ -163,18 +163,18 @@ func (b *clusterBench) measureReplication() error {
 
 	fmt.Println("\nLatency in ms of a victim at 20 requests/s, without and with a flood of 64 connections by another tenant of its node")
 	fmt.Printf("%-34s %8s %8s %9s %9s %7s %9s\n", "journal", "p50", "p99", "flood p50", "flood p99", "ratio", "failed")
-	for _, i := range fullOrShort(b.bench, []int{0, 1, 2}, []int{0, 2}) {
-		if err := b.printFloodEffect(names[i], loaded[i].withoutCPUMeasurement(), victims[i]); err != nil {
+	for _, i := range valueForFullOrShortRun(b.bench, []int{0, 1, 2}, []int{0, 2}) {
+		if err := b.printEffectOfRequestFloodOnVictim(names[i], loaded[i].withoutCPUMeasurement(), victims[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// printFloodEffect measures the victim tenant's latency, first alone and then while the attacker tenant
+// printEffectOfRequestFloodOnVictim measures the victim tenant's latency, first alone and then while the attacker tenant
 // floods the gateway with requests, and prints both as a table row.
-func (b *clusterBench) printFloodEffect(rowName string, attacker, victim loadTarget) error {
-	steady := []string{"-rate", "20", "-d", fullOrShort(b.bench, "8s", "1500ms"), "-timeout", "20s", "-max-tokens", "256"}
+func (b *clusterBench) printEffectOfRequestFloodOnVictim(rowName string, attacker, victim loadTarget) error {
+	steady := []string{"-rate", "20", "-d", valueForFullOrShortRun(b.bench, "8s", "1500ms"), "-timeout", "20s", "-max-tokens", "256"}
 	if _, err := b.runLoad(victim, slices.Concat(steady, []string{"-d", "500ms"})...); err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func (b *bench) measureColdStarts() error {
 	}
 	defer n.shutDown()
 
-	tenants := make([]tenantKey, fullOrShort(b, 200, 50))
+	tenants := make([]tenantKey, valueForFullOrShortRun(b, 200, 50))
 	for i := range tenants {
 		tenants[i].tenant = fmt.Sprintf("t%03d", i)
 		if tenants[i].apiKey, err = b.createTenant(n.CLI(), testbed.Tenant{Name: tenants[i].tenant}); err != nil {
@@ -48,7 +48,7 @@ func (b *bench) measureColdStarts() error {
 	if err := n.startAndWait(); err != nil {
 		return err
 	}
-	sample := tenants[:fullOrShort(b, 100, 20)]
+	sample := tenants[:valueForFullOrShortRun(b, 100, 20)]
 	if err := b.printColdStarts(n, "with its data, node restarted", sample, false); err != nil {
 		return err
 	}

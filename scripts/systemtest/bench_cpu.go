@@ -27,8 +27,8 @@ var closedLoopWorkloads = []workload{
 	{"100-chunk streams, 16", []string{"-c", "16", "-stream", "-mock", "c=100", "-max-tokens", "256"}},
 }
 
-// pacedWorkloads resemble production traffic, where requests mostly wait for the provider.
-var pacedWorkloads = []workload{
+// productionLikeWorkloads resemble production traffic, where requests mostly wait for the provider.
+var productionLikeWorkloads = []workload{
 	{"300/s, 50 ms upstream", []string{"-rate", "300", "-mock", "l=50", "-max-tokens", "256"}},
 	{"20 streams/s, 10 ms a chunk", []string{"-rate", "20", "-stream", "-mock", "c=100 d=10", "-max-tokens", "256"}},
 }
@@ -38,7 +38,7 @@ const cpuCostRounds = 3
 
 // measureCPUCost prints the CPU time per request of Bulkhead and of the bare proxy.
 func (b *bench) measureCPUCost() error {
-	key, err := b.createMeteredTenant("bench")
+	key, err := b.createTenantWithLimitsAndPrices("bench")
 	if err != nil {
 		return err
 	}
@@ -47,9 +47,9 @@ func (b *bench) measureCPUCost() error {
 	fmt.Printf("%-28s %9s %9s %7s %9s %9s %9s %9s %9s %9s\n",
 		"load", "proxy us", "bulkh. us", "ratio", "proxy/s", "bulkh./s", "proxy p50", "bulkh.p50", "proxy p99", "bulkh.p99")
 
-	for _, w := range fullOrShort(b, slices.Concat(closedLoopWorkloads, pacedWorkloads), closedLoopWorkloads) {
-		flags := slices.Concat(w.flags, []string{"-d", fullOrShort(b, "6s", "2s")})
-		results, err := b.measureInTurns([]loadTarget{b.proxy, b.node.loadTargetWithCPUMeasurement(key)}, cpuCostRounds, "2s", flags...)
+	for _, w := range valueForFullOrShortRun(b, slices.Concat(closedLoopWorkloads, productionLikeWorkloads), closedLoopWorkloads) {
+		flags := slices.Concat(w.flags, []string{"-d", valueForFullOrShortRun(b, "6s", "2s")})
+		results, err := b.measureTargetsAlternately([]loadTarget{b.proxy, b.node.loadTargetWithCPUMeasurement(key)}, cpuCostRounds, "2s", flags...)
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
@@ -68,7 +68,7 @@ func (b *bench) compareWithOtherGateway() error {
 	if b.otherGatewayCommand == "" {
 		return errors.New("-peer is required; docs/why.md has an example")
 	}
-	key, err := b.createMeteredTenant("bench")
+	key, err := b.createTenantWithLimitsAndPrices("bench")
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (b *bench) compareWithOtherGateway() error {
 	names := []string{"proxy", "bulkhead", "peer"}
 	targets := []loadTarget{b.proxy, b.node.loadTargetWithCPUMeasurement(key), peer}
 	for _, w := range closedLoopWorkloads {
-		results, err := b.measureInTurns(targets, cpuCostRounds, "3s", slices.Concat(w.flags, []string{"-d", "3s"})...)
+		results, err := b.measureTargetsAlternately(targets, cpuCostRounds, "3s", slices.Concat(w.flags, []string{"-d", "3s"})...)
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
@@ -112,9 +112,9 @@ func (b *bench) startOtherGateway() (loadTarget, error) {
 var promptWithPersonalData = " Charge 4539 1488 0343 6467 and tell ann.lee@bank.example. " +
 	strings.Repeat("The client asks about the fees of the account and the rate of the loan; see section 12. ", 12)
 
-// measureMasking prints the CPU cost of masking personal data and secrets with all detectors enabled, and
+// measurePersonalDataMasking prints the CPU cost of masking personal data and secrets with all detectors enabled, and
 // how much that delays the first text of a stream.
-func (b *bench) measureMasking() error {
+func (b *bench) measurePersonalDataMasking() error {
 	tenants := []struct{ name, masking string }{
 		{"unmasked", ""},
 		{"prompts", "action: mask"},
@@ -122,7 +122,7 @@ func (b *bench) measureMasking() error {
 	}
 	var targets []loadTarget
 	for _, t := range tenants {
-		key, err := b.createMeteredTenant(t.name)
+		key, err := b.createTenantWithLimitsAndPrices(t.name)
 		if err != nil {
 			return err
 		}
@@ -137,8 +137,8 @@ func (b *bench) measureMasking() error {
 	}
 
 	const rounds = 15
-	results, err := b.measureInTurns(targets, rounds, "1s", "-text", promptWithPersonalData, "-max-tokens", "256",
-		"-d", fullOrShort(b, "2s", "1s"))
+	results, err := b.measureTargetsAlternately(targets, rounds, "1s", "-text", promptWithPersonalData, "-max-tokens", "256",
+		"-d", valueForFullOrShortRun(b, "2s", "1s"))
 	if err != nil {
 		return err
 	}

@@ -14,18 +14,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// measureTimeAfterEvent is how long latency measurements continue after a disruption such as a failover.
-const measureTimeAfterEvent = 500 * time.Millisecond
+// measurementTimeAfterDisruption is how long latency measurements continue after a disruption such as a failover.
+const measurementTimeAfterDisruption = 500 * time.Millisecond
 
 // warmUpTime returns how long latencies are measured before a disruption such as a node kill or a drain.
 func (b *clusterBench) warmUpTime() time.Duration {
-	return fullOrShort(b.bench, 4*time.Second, time.Second)
+	return valueForFullOrShortRun(b.bench, 4*time.Second, time.Second)
 }
 
 // prober is a background load generator that sends 50 requests per second and logs each one.
 type prober struct {
-	generator *testbed.Child
-	logPath   string
+	loadGenerator *testbed.Child
+	logPath       string
 }
 
 // startProber probes the tenant through the given node until stop is called.
@@ -37,11 +37,11 @@ func (b *clusterBench) startProber(via *node, tenant string) (*prober, error) {
 	file.Close()
 	generator, err := b.startLoad(b.layout.Client, via.chatTarget(b.keysByTenant[tenant]),
 		"-rate", "50", "-d", "5m", "-timeout", "20s", "-max-tokens", "256", "-out", file.Name())
-	return &prober{generator: generator, logPath: file.Name()}, err
+	return &prober{loadGenerator: generator, logPath: file.Name()}, err
 }
 
 // stop kills the prober's load generator. It may be called repeatedly.
-func (p *prober) stop() { stopLoad(p.generator) }
+func (p *prober) stop() { stopLoad(p.loadGenerator) }
 
 // requests returns the requests that have finished so far, in order of completion.
 func (p *prober) requests() ([]record.ClientRequest, error) {
@@ -63,22 +63,22 @@ func (p *prober) waitUntilServed(since time.Time) (time.Duration, error) {
 				return nil
 			}
 		}
-		return fmt.Errorf("the tenant is not served: %v", summarizeWindow(requests, since, time.Now()).errors)
+		return fmt.Errorf("the tenant is not served: %v", summarizeRequestsInPeriod(requests, since, time.Now()).errors)
 	})
 	return elapsed, err
 }
 
-// windowSummary summarizes the requests that were in flight during a period.
-type windowSummary struct {
+// periodRequestSummary summarizes the requests that were in flight during a period.
+type periodRequestSummary struct {
 	latencies []time.Duration // latencies of the successful requests, sorted
 	errors    record.ErrorCounts
 }
 
 // quantile returns a quantile of the latencies in milliseconds.
-func (w windowSummary) quantile(q float64) float64 { return record.Quantile(w.latencies, q) }
+func (w periodRequestSummary) quantile(q float64) float64 { return record.Quantile(w.latencies, q) }
 
-func summarizeWindow(requests []record.ClientRequest, from, to time.Time) windowSummary {
-	w := windowSummary{errors: record.ErrorCounts{}}
+func summarizeRequestsInPeriod(requests []record.ClientRequest, from, to time.Time) periodRequestSummary {
+	w := periodRequestSummary{errors: record.ErrorCounts{}}
 	for _, req := range requests {
 		if !req.End().After(from) || !req.Start().Before(to) {
 			continue
@@ -96,10 +96,10 @@ func summarizeWindow(requests []record.ClientRequest, from, to time.Time) window
 // nodeLoss is the effect of killing one node on a tenant of that node, and on a bystander tenant
 // of another node.
 type nodeLoss struct {
-	recoveryTime    time.Duration      // from the kill until the tenant is served again
-	errors          record.ErrorCounts // the tenant's failed requests, including those in flight at the kill
-	bystanderBefore windowSummary
-	bystanderDuring windowSummary
+	recoveryTime              time.Duration      // from the kill until the tenant is served again
+	errors                    record.ErrorCounts // the tenant's failed requests, including those in flight at the kill
+	otherTenantBeforeKill     periodRequestSummary
+	otherTenantDuringFailover periodRequestSummary
 }
 
 // tenantPinnedTo returns the name of the tenant that is pinned to n.
@@ -121,8 +121,8 @@ func (b *clusterBench) measureFailovers() error {
 		isLeader bool
 		rounds   int
 	}{
-		{"a follower that owns the tenant", false, fullOrShort(b.bench, 8, 2)},
-		{"the leader that owns the tenant", true, fullOrShort(b.bench, 8, 1)},
+		{"a follower that owns the tenant", false, valueForFullOrShortRun(b.bench, 8, 2)},
+		{"the leader that owns the tenant", true, valueForFullOrShortRun(b.bench, 8, 1)},
 	} {
 		var losses []nodeLoss
 		for range c.rounds {
@@ -199,7 +199,7 @@ func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
 	if err != nil {
 		return nodeLoss{}, err
 	}
-	time.Sleep(measureTimeAfterEvent)
+	time.Sleep(measurementTimeAfterDisruption)
 	end := time.Now()
 	tenant.stop()
 	bystander.stop()
@@ -210,12 +210,12 @@ func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
 		return nodeLoss{}, err
 	}
 	loss := nodeLoss{
-		recoveryTime:    recovery,
-		errors:          summarizeWindow(tenantRequests, killedAt, end).errors,
-		bystanderBefore: summarizeWindow(bystanderRequests, start.Add(b.warmUpTime()/4), killedAt),
-		bystanderDuring: summarizeWindow(bystanderRequests, killedAt, end),
+		recoveryTime:              recovery,
+		errors:                    summarizeRequestsInPeriod(tenantRequests, killedAt, end).errors,
+		otherTenantBeforeKill:     summarizeRequestsInPeriod(bystanderRequests, start.Add(b.warmUpTime()/4), killedAt),
+		otherTenantDuringFailover: summarizeRequestsInPeriod(bystanderRequests, killedAt, end),
 	}
-	if len(loss.bystanderBefore.latencies) == 0 || len(loss.bystanderDuring.latencies) == 0 {
+	if len(loss.otherTenantBeforeKill.latencies) == 0 || len(loss.otherTenantDuringFailover.latencies) == 0 {
 		return nodeLoss{}, errors.New("the bystander was never served")
 	}
 	return loss, errors.Join(owner.startAndWait(), b.cluster.waitUntilHealthy(0))
@@ -231,11 +231,11 @@ func printNodeLosses(rowName string, losses []nodeLoss) int {
 	for _, loss := range losses {
 		recoveries = append(recoveries, loss.recoveryTime)
 		tenantErrors.Add(loss.errors)
-		bystanderErrors.Add(loss.bystanderBefore.errors)
-		bystanderErrors.Add(loss.bystanderDuring.errors)
-		longest = append(longest, loss.bystanderDuring.quantile(1))
-		p99Before = append(p99Before, loss.bystanderBefore.quantile(0.99))
-		ratios = append(ratios, loss.bystanderDuring.quantile(1)/loss.bystanderBefore.quantile(0.99))
+		bystanderErrors.Add(loss.otherTenantBeforeKill.errors)
+		bystanderErrors.Add(loss.otherTenantDuringFailover.errors)
+		longest = append(longest, loss.otherTenantDuringFailover.quantile(1))
+		p99Before = append(p99Before, loss.otherTenantBeforeKill.quantile(0.99))
+		ratios = append(ratios, loss.otherTenantDuringFailover.quantile(1)/loss.otherTenantBeforeKill.quantile(0.99))
 	}
 
 	slices.Sort(recoveries)
@@ -248,13 +248,13 @@ func printNodeLosses(rowName string, losses []nodeLoss) int {
 	return bystanderErrors.Total()
 }
 
-// measurePlannedOperations prints how long drains and leadership transfers delay requests.
-func (b *clusterBench) measurePlannedOperations() error {
+// measureDrainsAndLeadershipTransfers prints how long drains and leadership transfers delay requests.
+func (b *clusterBench) measureDrainsAndLeadershipTransfers() error {
 	fmt.Println("\nPlanned operations: longest latency in ms during each, and the usual latency")
 	fmt.Printf("%-34s %3s %8s %8s %8s %8s\n", "operation", "n", "p50", "max", "failed", "usual")
 
-	var before, during []windowSummary
-	for range fullOrShort(b.bench, 8, 1) {
+	var before, during []periodRequestSummary
+	for range valueForFullOrShortRun(b.bench, 8, 1) {
 		beforeDrain, duringDrain, err := b.measureDrain()
 		if err != nil {
 			return err
@@ -273,7 +273,7 @@ func (b *clusterBench) measurePlannedOperations() error {
 
 // printPlannedOperation prints a table row with the request latencies before and during a node drain or a
 // leadership transfer. during has one element for each repetition of the operation.
-func printPlannedOperation(rowName string, before, during []windowSummary) {
+func printPlannedOperation(rowName string, before, during []periodRequestSummary) {
 	var usual, longest []float64
 	failed := 0
 	for _, w := range before {
@@ -287,29 +287,29 @@ func printPlannedOperation(rowName string, before, during []windowSummary) {
 }
 
 // measureDrain drains the node of unpinnedTenant while probing that tenant.
-func (b *clusterBench) measureDrain() (before, during windowSummary, err error) {
+func (b *clusterBench) measureDrain() (before, during periodRequestSummary, err error) {
 	owner, err := b.cluster.workerNode(unpinnedTenant, b.keysByTenant[unpinnedTenant])
 	if err != nil {
-		return windowSummary{}, windowSummary{}, err
+		return periodRequestSummary{}, periodRequestSummary{}, err
 	}
 	probes, err := b.startProber(b.cluster.otherNodes(owner)[0], unpinnedTenant)
 	if err != nil {
-		return windowSummary{}, windowSummary{}, err
+		return periodRequestSummary{}, periodRequestSummary{}, err
 	}
 	defer probes.stop()
 	time.Sleep(b.warmUpTime())
 
 	start := time.Now()
 	if err := b.cluster.runClusterCommand("drain", owner.ID, "--wait", "--timeout", "50s"); err != nil {
-		return windowSummary{}, windowSummary{}, err
+		return periodRequestSummary{}, periodRequestSummary{}, err
 	}
-	time.Sleep(measureTimeAfterEvent)
+	time.Sleep(measurementTimeAfterDisruption)
 	end := time.Now()
 	probes.stop()
 
 	requests, err := probes.requests()
 	err = errors.Join(err, b.cluster.runClusterCommand("drain", owner.ID, "--off"))
-	return summarizeWindow(requests, time.Time{}, start), summarizeWindow(requests, start, end), err
+	return summarizeRequestsInPeriod(requests, time.Time{}, start), summarizeRequestsInPeriod(requests, start, end), err
 }
 
 // measureLeadershipTransfers transfers the leadership repeatedly while API keys are being created.
@@ -323,23 +323,23 @@ func (b *clusterBench) measureLeadershipTransfers() error {
 
 	type period struct{ from, to time.Time }
 	var transfers []period
-	for range fullOrShort(b.bench, 8, 3) {
+	for range valueForFullOrShortRun(b.bench, 8, 3) {
 		from := time.Now()
 		if err := b.cluster.runClusterCommand("transfer"); err != nil {
 			return err
 		}
-		time.Sleep(measureTimeAfterEvent)
+		time.Sleep(measurementTimeAfterDisruption)
 		transfers = append(transfers, period{from, time.Now()})
-		time.Sleep(measureTimeAfterEvent)
+		time.Sleep(measurementTimeAfterDisruption)
 	}
 	stopWriting()
 	writer.Wait()
 
-	var during []windowSummary
+	var during []periodRequestSummary
 	for _, transfer := range transfers {
-		during = append(during, summarizeWindow(writes, transfer.from, transfer.to))
+		during = append(during, summarizeRequestsInPeriod(writes, transfer.from, transfer.to))
 	}
-	printPlannedOperation("leadership: an admin write", []windowSummary{summarizeWindow(writes, time.Time{}, transfers[0].from)}, during)
+	printPlannedOperation("leadership: an admin write", []periodRequestSummary{summarizeRequestsInPeriod(writes, time.Time{}, transfers[0].from)}, during)
 	return nil
 }
 

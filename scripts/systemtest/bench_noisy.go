@@ -66,7 +66,7 @@ func (b *bench) measureNoisyNeighbors() error {
 
 	viaProxy := make([]victimResults, len(noisyNeighbors))
 	viaGateway := make([]victimResults, len(noisyNeighbors))
-	for range fullOrShort(b, 3, 1) {
+	for range valueForFullOrShortRun(b, 3, 1) {
 		for i, neighbor := range noisyNeighbors {
 			if !neighbor.killPlugins {
 				if err := b.measureVictim(neighbor, proxy, proxy, &viaProxy[i]); err != nil {
@@ -82,7 +82,7 @@ func (b *bench) measureNoisyNeighbors() error {
 
 	var violations []error
 	for i, neighbor := range noisyNeighbors {
-		if counts := viaGateway[i].victimErrors(); b.failOnBystanderErrors && len(counts) > 0 {
+		if counts := viaGateway[i].victimErrors(); b.failOnUnaffectedTenantErrors && len(counts) > 0 {
 			violations = append(violations, fmt.Errorf("the victim of %q had errors: %v", neighbor.name, counts))
 		}
 	}
@@ -105,7 +105,7 @@ func (b *bench) createNeighborTenants() (attacker, victim loadTarget, err error)
 	if err := b.addOpenAIPlugin(cli); err != nil {
 		return loadTarget{}, loadTarget{}, err
 	}
-	provider := testbed.Provider{Tenant: "noisy", Name: "plugin", URL: b.providerURL, ExtraSpec: pluginSpec, Route: "plugin", Model: "mock"}
+	provider := testbed.Provider{Tenant: "noisy", Name: "plugin", URL: b.providerURL, ExtraSpec: providerPluginYAML, Route: "plugin", Model: "mock"}
 	return b.node.chatTarget(attackerKey), b.node.chatTarget(victimKey), cli.Apply(provider.Manifests())
 }
 
@@ -130,7 +130,7 @@ func (b *bench) measureVictim(neighbor noisyNeighbor, attacker, victim loadTarge
 		defer cancel()
 	}
 
-	duration := fullOrShort(b, 8*time.Second, 3*time.Second)
+	duration := valueForFullOrShortRun(b, 8*time.Second, 3*time.Second)
 	steady := []string{"-rate", "20", "-d", duration.String(), "-timeout", "20s"}
 	var direct, disk record.LoadResult
 	var directErr, diskErr error

@@ -26,12 +26,12 @@ const powerCutDiskSize = 4 << 30
 // received, the calls that the provider charged, and the node's request log and billing totals.
 type nodeChaos struct {
 	*harness
-	node       *node
-	rng        *rand.Rand
-	tenants    []*chaosTenant
-	generators []*testbed.Child
-	killCounts map[string]int   // number of kills, by kind of process
-	peakMiB    map[string]int64 // largest resident size, by kind of process
+	node                       *node
+	rng                        *rand.Rand
+	tenants                    []*chaosTenant
+	loadGenerators             []*testbed.Child
+	killCounts                 map[string]int   // number of kills, by kind of process
+	peakMemoryMiBByProcessKind map[string]int64 // largest resident size, by kind of process
 }
 
 func newNodeChaos(o *options, testName string) (*nodeChaos, error) {
@@ -59,8 +59,8 @@ func newNodeChaos(o *options, testName string) (*nodeChaos, error) {
 			{name: "plugin-2", tokenLimit: unreachableLimit, usesPlugin: true},
 			{name: "capped", tokenLimit: reachableDailyTokenLimit},
 		},
-		killCounts: map[string]int{},
-		peakMiB:    map[string]int64{},
+		killCounts:                 map[string]int{},
+		peakMemoryMiBByProcessKind: map[string]int64{},
 	}, nil
 }
 
@@ -104,19 +104,19 @@ func (c *nodeChaos) runKills() error {
 	if err := c.setUp(); err != nil {
 		return err
 	}
-	if err := c.startGenerators(); err != nil {
+	if err := c.startLoadGenerators(); err != nil {
 		return err
 	}
 	if err := c.killRandomProcesses(); err != nil {
 		return err
 	}
-	c.stopGenerators()
+	c.stopLoadGenerators()
 
-	fmt.Printf("chaos: killed %v; peak memory in MiB: %v\n", c.killCounts, c.peakMiB)
+	fmt.Printf("chaos: killed %v; peak memory in MiB: %v\n", c.killCounts, c.peakMemoryMiBByProcessKind)
 	if err := c.verify(); err != nil {
 		return err
 	}
-	for kind, mib := range c.peakMiB {
+	for kind, mib := range c.peakMemoryMiBByProcessKind {
 		if mib > maxProcessMemoryMiB {
 			return fmt.Errorf("a %s used %d MiB, want at most %d", kind, mib, maxProcessMemoryMiB)
 		}
@@ -130,14 +130,14 @@ func (c *nodeChaos) runPowerCuts() error {
 		return err
 	}
 	for cut := 1; cut <= c.powerCutCount; cut++ {
-		if err := c.startGenerators(); err != nil {
+		if err := c.startLoadGenerators(); err != nil {
 			return err
 		}
 		time.Sleep(time.Duration(1000+c.rng.IntN(3000)) * time.Millisecond)
 		if err := c.node.cutPower(); err != nil {
 			return fmt.Errorf("cut %d: %w", cut, err)
 		}
-		c.stopGenerators()
+		c.stopLoadGenerators()
 
 		if err := c.node.startAndWait(); err != nil {
 			return fmt.Errorf("start after cut %d: %w", cut, err)
@@ -155,9 +155,9 @@ func (c *nodeChaos) clientLogPath(t *chaosTenant) string {
 	return filepath.Join(c.dir, t.name+".ndjson")
 }
 
-// startGenerators starts a mix of streaming and non-streaming requests for every tenant, of which
+// startLoadGenerators starts a mix of streaming and non-streaming requests for every tenant, of which
 // a tenth is aborted.
-func (c *nodeChaos) startGenerators() error {
+func (c *nodeChaos) startLoadGenerators() error {
 	for _, t := range c.tenants {
 		flags := []string{"-c", "3"}
 		if t.tokenLimit == reachableDailyTokenLimit {
@@ -170,16 +170,16 @@ func (c *nodeChaos) startGenerators() error {
 		if err != nil {
 			return err
 		}
-		c.generators = append(c.generators, generator)
+		c.loadGenerators = append(c.loadGenerators, generator)
 	}
 	return nil
 }
 
-func (c *nodeChaos) stopGenerators() {
-	for _, generator := range c.generators {
+func (c *nodeChaos) stopLoadGenerators() {
+	for _, generator := range c.loadGenerators {
 		stopLoad(generator)
 	}
-	c.generators = nil
+	c.loadGenerators = nil
 }
 
 // killRandomProcesses kills about 2.5 processes per second at random times: 10 % supervisors,
@@ -215,7 +215,7 @@ func (c *nodeChaos) killRandomProcess(kind, titlePrefix string) {
 	}
 }
 
-// sampleMemory reads the resident memory of the node's processes and records new maximums in peakMiB.
+// sampleMemory reads the resident memory of the node's processes and records new maximums in peakMemoryMiBByProcessKind.
 func (c *nodeChaos) sampleMemory() {
 	supervisor, _ := testbed.ReadProcess(c.node.Process.Pid)
 	for kind, processes := range map[string][]testbed.ProcessInfo{
@@ -224,14 +224,14 @@ func (c *nodeChaos) sampleMemory() {
 		"plugin":     c.node.ProcessesWithPrefix(testbed.PluginTitle),
 	} {
 		for _, p := range processes {
-			c.peakMiB[kind] = max(c.peakMiB[kind], p.RSS>>10)
+			c.peakMemoryMiBByProcessKind[kind] = max(c.peakMemoryMiBByProcessKind[kind], p.RSS>>10)
 		}
 	}
 }
 
 // verify checks the billing invariants for everything that has happened so far.
 func (c *nodeChaos) verify() error {
-	histories, err := c.collectHistories()
+	histories, err := c.collectTenantBillingHistories()
 	if err != nil {
 		return err
 	}
@@ -244,14 +244,14 @@ func (c *nodeChaos) verify() error {
 	if countServed(histories) == 0 {
 		violations = append(violations, errNothingServed)
 	}
-	if err := joinViolations(append(violations, checkLedger(c.node.CLI(), histories))); err != nil {
+	if err := joinViolations(append(violations, checkUsageTotalsMatchRequestLogs(c.node.CLI(), histories))); err != nil {
 		return err
 	}
 	fmt.Println("chaos: clients, provider, logs and ledger agree; no limit was exceeded")
 	return nil
 }
 
-func (c *nodeChaos) collectHistories() ([]invariant.History, error) {
+func (c *nodeChaos) collectTenantBillingHistories() ([]invariant.History, error) {
 	// One more request starts each worker, which then logs the requests that the last crash interrupted.
 	for _, t := range c.tenants {
 		_, err := c.runLoad(c.node.chatTarget(t.apiKey),
@@ -268,7 +268,7 @@ func (c *nodeChaos) collectHistories() ([]invariant.History, error) {
 	var histories []invariant.History
 	for _, t := range c.tenants {
 		h := invariant.History{Tenant: t.name, Durable: true, TokenLimit: t.tokenLimit, Calls: calls[t.name]}
-		if h.Log, err = readLog(c.node.CLI(), t.name); err != nil {
+		if h.Log, err = readRequestLog(c.node.CLI(), t.name); err != nil {
 			return nil, err
 		}
 		if h.Requests, err = record.ReadLines[record.ClientRequest](c.clientLogPath(t)); err != nil {

@@ -52,7 +52,7 @@ func clusterChaosTenants() []*chaosTenant {
 		{name: "dedicated-1", dedicated: true},
 		{name: "dedicated-2", dedicated: true},
 		{name: "capped", tokenLimit: reachableDailyTokenLimit},
-		{name: "raised", tokenLimit: 20_000, limitIncrease: 5_000},
+		{name: "raised", tokenLimit: 20_000, tokenLimitIncrease: 5_000},
 	}
 }
 
@@ -213,7 +213,7 @@ func (c *clusterChaos) verify() error {
 	if err := c.cluster.waitUntilHealthy(maxHealthyReplicaLagRecords); err != nil {
 		return fmt.Errorf("the cluster is not healthy at the end: %w", err)
 	}
-	histories, err := c.collectHistories()
+	histories, err := c.collectTenantBillingHistories()
 	if err != nil {
 		return err
 	}
@@ -228,7 +228,7 @@ func (c *clusterChaos) verify() error {
 	}
 	violations = append(violations, invariant.CheckKeys(c.admins.operations, time.Minute)...)
 	for _, n := range c.cluster.nodes {
-		if err := checkLedger(n.CLI(), histories); err != nil {
+		if err := checkUsageTotalsMatchRequestLogs(n.CLI(), histories); err != nil {
 			violations = append(violations, fmt.Errorf("ledger of %s: %w", n.ID, err))
 		}
 	}
@@ -243,7 +243,7 @@ func (c *clusterChaos) verify() error {
 	return nil
 }
 
-func (c *clusterChaos) collectHistories() ([]invariant.History, error) {
+func (c *clusterChaos) collectTenantBillingHistories() ([]invariant.History, error) {
 	// One more request starts each worker, which then logs the requests that the last fault interrupted.
 	for _, t := range c.tenants {
 		if err := c.traffic.waitUntilAvailable(t); err != nil {
@@ -262,7 +262,7 @@ func (c *clusterChaos) collectHistories() ([]invariant.History, error) {
 
 	var histories []invariant.History
 	for _, t := range c.tenants {
-		log, err := readLog(c.cluster.cli(), t.name)
+		log, err := readRequestLog(c.cluster.cli(), t.name)
 		if err != nil {
 			return nil, err
 		}

@@ -37,7 +37,7 @@ func startAdmins(h *harness, c *cluster, tenants []*chaosTenant) *simulatedAdmin
 		if !t.recordsCallsBeforeSending() && !t.usesPlugin {
 			unlimitedTenants = append(unlimitedTenants, t.name)
 		}
-		if t.limitIncrease > 0 {
+		if t.tokenLimitIncrease > 0 {
 			a.running.Go(func() { a.raiseLimit(ctx, h, t) })
 		}
 	}
@@ -142,7 +142,7 @@ func (a *simulatedAdmins) raiseLimit(ctx context.Context, h *harness, t *chaosTe
 			return
 		case <-ticker.C:
 		}
-		t.tokenLimit += t.limitIncrease
+		t.tokenLimit += t.tokenLimitIncrease
 		if err := a.cluster.cli().Apply(h.chaosTenantManifests(t)); err != nil {
 			a.recordFailure("apply")
 		}

@@ -35,8 +35,8 @@ var allFaults = []fault{
 	{name: "partition", inject: networkFault(machine.Partition, (*clusterChaos).randomPeer)},
 	{name: "one-way-cut-off", inject: networkFault(machine.DropInbound, (*clusterChaos).allPeers)},
 	{name: "one-way-partition", inject: networkFault(machine.DropInbound, (*clusterChaos).randomPeer)},
-	{name: "isolate", inject: hostFault(machine.Isolate)},
-	{name: "unplug", inject: hostFault(machine.Unplug)},
+	{name: "isolate", inject: singleHostNetworkFault(machine.Isolate)},
+	{name: "unplug", inject: singleHostNetworkFault(machine.Unplug)},
 	{name: "reset", inject: (*clusterChaos).resetConnections},
 	{name: "power-cut", inject: (*clusterChaos).cutPower},
 	{name: "full-disk", inject: (*clusterChaos).fillDisk},
@@ -47,7 +47,7 @@ var allFaults = []fault{
 	{name: "old-disk", inject: (*clusterChaos).rollBackDisk},
 	{name: "transfer", inject: (*clusterChaos).transferLeadership},
 	{name: "drain", inject: (*clusterChaos).drainNode},
-	{name: "upgrade", inject: (*clusterChaos).switchNodeVersion, checkAvailable: checkOtherBuild},
+	{name: "upgrade", inject: (*clusterChaos).switchNodeVersion, checkAvailable: checkSecondBuildIsConfigured},
 }
 
 // selectFaults returns the faults that -only permits and that are available in this run.
@@ -56,7 +56,7 @@ func selectFaults(o *options) ([]fault, error) {
 	for _, f := range allFaults {
 		knownNames = append(knownNames, f.name)
 	}
-	wanted, err := parseSelection(o.selectedCaseNames, knownNames)
+	wanted, err := parseSelectedNames(o.selectedCaseNames, knownNames)
 	if err != nil {
 		return nil, err
 	}
@@ -80,8 +80,8 @@ func selectFaults(o *options) ([]fault, error) {
 	return selected, nil
 }
 
-// parseSelection parses the comma-separated value of -only. An empty list selects all known names.
-func parseSelection(list string, known []string) ([]string, error) {
+// parseSelectedNames parses the comma-separated value of -only. An empty list selects all known names.
+func parseSelectedNames(list string, known []string) ([]string, error) {
 	if list == "" {
 		return known, nil
 	}
@@ -94,9 +94,9 @@ func parseSelection(list string, known []string) ([]string, error) {
 	return names, nil
 }
 
-// hostFault returns an inject function that applies a network fault to a node's host and lets it
+// singleHostNetworkFault returns an inject function that applies a network fault to a node's host and lets it
 // last for 1 to 15 seconds.
-func hostFault(apply func(host string) error) func(*clusterChaos, *node) error {
+func singleHostNetworkFault(apply func(host string) error) func(*clusterChaos, *node) error {
 	return func(c *clusterChaos, n *node) error {
 		if err := apply(n.placement.Host); err != nil {
 			return err
@@ -106,13 +106,13 @@ func hostFault(apply func(host string) error) func(*clusterChaos, *node) error {
 	}
 }
 
-// networkFault is like hostFault for a fault between a node and the hosts that peers selects.
+// networkFault is like singleHostNetworkFault for a fault between a node and the hosts that peers selects.
 func networkFault(
 	apply func(host string, peers ...string) error,
 	peers func(*clusterChaos, *node) []string,
 ) func(*clusterChaos, *node) error {
 	return func(c *clusterChaos, n *node) error {
-		return hostFault(func(host string) error { return apply(host, peers(c, n)...) })(c, n)
+		return singleHostNetworkFault(func(host string) error { return apply(host, peers(c, n)...) })(c, n)
 	}
 }
 
@@ -345,7 +345,7 @@ func (c *clusterChaos) switchNodeVersion(n *node) error {
 	return c.whileDrained(n, func() error {
 		n.shutDown()
 		if filepath.Dir(n.Program) == c.binDir {
-			n.Program = filepath.Join(c.otherBinDir, "bulkhead")
+			n.Program = filepath.Join(c.secondBuildBinDir, "bulkhead")
 		} else {
 			n.Program = filepath.Join(c.binDir, "bulkhead")
 		}
@@ -353,8 +353,8 @@ func (c *clusterChaos) switchNodeVersion(n *node) error {
 	})
 }
 
-func checkOtherBuild(o *options) error {
-	if o.otherBinDir == "" {
+func checkSecondBuildIsConfigured(o *options) error {
+	if o.secondBuildBinDir == "" {
 		return errors.New("-other is not set")
 	}
 	return nil

@@ -36,11 +36,11 @@ type traffic struct {
 	cancel     context.CancelFunc
 	clients    sync.WaitGroup
 
-	mu                     sync.Mutex
-	log                    *os.File                          // every request, for diagnosis only
-	requestsByTenant       map[string][]record.ClientRequest // requests whose response had a request ID
-	availableTimesByTenant map[string][]time.Time            // by tenant: when it was served or rate-limited
-	outcomeCounts          map[string]int
+	mu                               sync.Mutex
+	log                              *os.File                          // every request, for diagnosis only
+	requestsByTenant                 map[string][]record.ClientRequest // requests whose response had a request ID
+	servedOrRateLimitedTimesByTenant map[string][]time.Time            // by tenant: when it was served or rate-limited
+	outcomeCounts                    map[string]int
 }
 
 func startTraffic(c *cluster, tenants []*chaosTenant, logPath string) (*traffic, error) {
@@ -50,18 +50,18 @@ func startTraffic(c *cluster, tenants []*chaosTenant, logPath string) (*traffic,
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	tr := &traffic{
-		cluster:                c,
-		cancel:                 cancel,
-		log:                    log,
-		requestsByTenant:       map[string][]record.ClientRequest{},
-		availableTimesByTenant: map[string][]time.Time{},
-		outcomeCounts:          map[string]int{},
+		cluster:                          c,
+		cancel:                           cancel,
+		log:                              log,
+		requestsByTenant:                 map[string][]record.ClientRequest{},
+		servedOrRateLimitedTimesByTenant: map[string][]time.Time{},
+		outcomeCounts:                    map[string]int{},
 	}
 	for _, t := range tenants {
-		tr.availableTimesByTenant[t.name] = nil // A tenant that is never served must still count as an outage.
+		tr.servedOrRateLimitedTimesByTenant[t.name] = nil // A tenant that is never served must still count as an outage.
 	}
 	for _, t := range tenants {
-		tr.clients.Go(func() { tr.runMixedClient(ctx, t) })
+		tr.clients.Go(func() { tr.sendMixedRequestKinds(ctx, t) })
 		tr.clients.Go(func() { tr.runProber(ctx, t) })
 	}
 	return tr, nil
@@ -90,8 +90,8 @@ type requestKind struct {
 	abortEarly bool // the client disconnects after a random time of up to 120 ms
 }
 
-// runMixedClient sends one request after another until ctx ends.
-func (tr *traffic) runMixedClient(ctx context.Context, t *chaosTenant) {
+// sendMixedRequestKinds sends one request after another until ctx ends.
+func (tr *traffic) sendMixedRequestKinds(ctx context.Context, t *chaosTenant) {
 	client := newHTTPClient()
 	defer client.CloseIdleConnections()
 	for ctx.Err() == nil {
@@ -171,7 +171,7 @@ func (tr *traffic) sendRequest(client *http.Client, n *node, t *chaosTenant, kin
 	defer tr.mu.Unlock()
 	tr.outcomeCounts[describeOutcome(req, kind)]++
 	if req.Served() || req.Status == http.StatusTooManyRequests {
-		tr.availableTimesByTenant[t.name] = append(tr.availableTimesByTenant[t.name], req.End())
+		tr.servedOrRateLimitedTimesByTenant[t.name] = append(tr.servedOrRateLimitedTimesByTenant[t.name], req.End())
 	}
 	if req.ID != "" {
 		tr.requestsByTenant[t.name] = append(tr.requestsByTenant[t.name], req)
@@ -240,7 +240,7 @@ func isCompleteBody(body []byte, stream bool) bool {
 func (tr *traffic) longestOutage(from, to time.Time) (longest time.Duration, tenant string) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	for name, times := range tr.availableTimesByTenant {
+	for name, times := range tr.servedOrRateLimitedTimesByTenant {
 		if gap := longestGap(times, from, to); gap > longest {
 			longest = gap
 			tenant = name

@@ -16,9 +16,9 @@ import (
 
 // The tokens that the provider reports for each request of a burst. A token costs 0.001 USD.
 const (
-	burstInputTokens  = 400
-	burstOutputTokens = 2
-	burstTokens       = burstInputTokens + burstOutputTokens
+	burstInputTokens      = 400
+	burstOutputTokens     = 2
+	burstTokensPerRequest = burstInputTokens + burstOutputTokens
 )
 
 // maxTokensCountedPerAbortedRequest is the most tokens that an aborted request can count against a limit. Its actual
@@ -32,19 +32,19 @@ worker: {queue_len: 16384, queue_timeout: 60s}`
 
 // limitCase is a limit that a burst of requests is sent against.
 type limitCase struct {
-	name            string
-	limitsYAML      string // the tenant's limits as a YAML mapping
-	allowedRequests int64  // number of requests that fit within the limit
-	countsRequests  bool   // the limit counts requests, not tokens or cost
-	abortSome       bool   // clients abort a fifth of the requests
+	name              string
+	limitsYAML        string // the tenant's limits as a YAML mapping
+	allowedRequests   int64  // number of requests that fit within the limit
+	countsRequests    bool   // the limit counts requests, not tokens or cost
+	abortSomeRequests bool   // clients abort a fifth of the requests
 }
 
 var limitCases = []limitCase{
-	{name: "requests", limitsYAML: `{daily: {requests: 100}}`, allowedRequests: 100, countsRequests: true, abortSome: true},
-	{name: "tokens", limitsYAML: dailyTokenLimit(40 * burstTokens), allowedRequests: 40},
-	{name: "tokens-aborted", limitsYAML: dailyTokenLimit(40 * burstTokens), allowedRequests: 40, abortSome: true},
+	{name: "requests", limitsYAML: `{daily: {requests: 100}}`, allowedRequests: 100, countsRequests: true, abortSomeRequests: true},
+	{name: "tokens", limitsYAML: dailyTokenLimit(40 * burstTokensPerRequest), allowedRequests: 40},
+	{name: "tokens-aborted", limitsYAML: dailyTokenLimit(40 * burstTokensPerRequest), allowedRequests: 40, abortSomeRequests: true},
 	{name: "cost", limitsYAML: `{monthly: {cost: "10.05"}}`, allowedRequests: 25},
-	{name: "cost-aborted", limitsYAML: `{monthly: {cost: "10.05"}}`, allowedRequests: 25, abortSome: true},
+	{name: "cost-aborted", limitsYAML: `{monthly: {cost: "10.05"}}`, allowedRequests: 25, abortSomeRequests: true},
 }
 
 // burstCounts holds the counts of the clients, the provider and Bulkhead for one tenant.
@@ -56,11 +56,11 @@ type burstCounts struct {
 	providerCalls, providerCompleted, providerTokens int64
 
 	// Counted by the gateway, in its request log and its billing totals.
-	admitted       int64 // requests that passed the limits
-	served         int64
-	loggedTokens   int64
-	unknownOutcome int64
-	interrupted    int64 // admitted but not completed, so their estimated usage counts against the limit
+	admittedRequests       int64 // requests that passed the limits
+	servedRequests         int64
+	loggedTokens           int64
+	unknownOutcomeRequests int64
+	interruptedRequests    int64 // admitted but not completed, so their estimated usage counts against the limit
 }
 
 // exactLimitsTest checks on a single node that limits admit exactly as many requests as they allow.
@@ -101,7 +101,7 @@ func runExactLimits(o *options) error {
 		}
 		fmt.Printf("%-18s %7d | %7d %8d %7d %6d | %8d %8d | %8d %7d %7d %8d | %s\n", c.name, c.allowedRequests,
 			x.clientOK, x.clientRejected, x.clientAborted, x.otherErrors, x.providerCalls, x.providerCompleted,
-			x.admitted, x.served, x.loggedTokens, x.unknownOutcome, result)
+			x.admittedRequests, x.servedRequests, x.loggedTokens, x.unknownOutcomeRequests, result)
 	}
 	if err := e.checkUnderestimatedCharges(); err != nil {
 		violations = append(violations, fmt.Errorf("underestimated charges: %w", err))
@@ -155,7 +155,7 @@ func (e *exactLimitsTest) runBurst(c limitCase, requests int64) (burstCounts, er
 	}
 
 	loads := [][]string{{"-burst", "-n", fmt.Sprint(requests)}}
-	if c.abortSome {
+	if c.abortSomeRequests {
 		// Aborted requests give back part of the limit that they had reserved. Sequential requests after the
 		// burst use up that remainder.
 		loads[0] = append(loads[0], "-cancel", "0.2")
@@ -169,7 +169,7 @@ func (e *exactLimitsTest) runBurst(c limitCase, requests int64) (burstCounts, er
 		counts.addClientCounts(result)
 	}
 
-	err = e.addServerCounts(c.name, &counts)
+	err = e.addGatewayAndProviderCounts(c.name, &counts)
 	return counts, err
 }
 
@@ -181,16 +181,16 @@ func (x *burstCounts) addClientCounts(result record.LoadResult) {
 	x.otherErrors += int64(result.Errors.Total() - rejected)
 }
 
-// addServerCounts waits until the tenant's request log and the billing totals agree, and then adds their counts
+// addGatewayAndProviderCounts waits until the tenant's request log and the billing totals agree, and then adds their counts
 // and the provider's to x.
-func (e *exactLimitsTest) addServerCounts(tenant string, x *burstCounts) error {
+func (e *exactLimitsTest) addGatewayAndProviderCounts(tenant string, x *burstCounts) error {
 	var log invariant.Log
 	var ledger map[string]testbed.UsageRow
 	err := testbed.Retry(testbed.Timeout, func() (err error) {
-		if log, err = readLog(e.node.CLI(), tenant); err != nil {
+		if log, err = readRequestLog(e.node.CLI(), tenant); err != nil {
 			return err
 		}
-		if ledger, err = readLedger(e.node.CLI()); err != nil {
+		if ledger, err = readUsageTotalsByTenant(e.node.CLI()); err != nil {
 			return err
 		}
 		if invariant.LedgerTotals(ledger[tenant]) != log.Totals() {
@@ -203,17 +203,17 @@ func (e *exactLimitsTest) addServerCounts(tenant string, x *burstCounts) error {
 	}
 
 	totals := log.Totals()
-	x.served = totals.Served
+	x.servedRequests = totals.Served
 	x.loggedTokens = totals.InputTokens + totals.OutputTokens
-	x.unknownOutcome = ledger[tenant].Unknown
+	x.unknownOutcomeRequests = ledger[tenant].Unknown
 	for _, records := range log {
 		for _, r := range records {
 			if r.Attempts == 0 {
 				continue
 			}
-			x.admitted++
+			x.admittedRequests++
 			if r.Outcome != invariant.OutcomeServed {
-				x.interrupted++
+				x.interruptedRequests++
 			}
 		}
 	}
@@ -241,15 +241,15 @@ func (c limitCase) check(x burstCounts, requests int64) error {
 	if x.otherErrors > 0 {
 		report("%d requests were neither served nor rejected", x.otherErrors)
 	}
-	if x.providerCalls > x.admitted {
-		report("the provider received %d requests, but the limits admitted %d", x.providerCalls, x.admitted)
+	if x.providerCalls > x.admittedRequests {
+		report("the provider received %d requests, but the limits admitted %d", x.providerCalls, x.admittedRequests)
 	}
-	if x.clientOK > x.served {
-		report("clients received %d responses, but %d are logged as served", x.clientOK, x.served)
+	if x.clientOK > x.servedRequests {
+		report("clients received %d responses, but %d are logged as served", x.clientOK, x.servedRequests)
 	}
 	if c.countsRequests {
-		if x.admitted != c.allowedRequests {
-			report("%d requests passed a limit of %d", x.admitted, c.allowedRequests)
+		if x.admittedRequests != c.allowedRequests {
+			report("%d requests passed a limit of %d", x.admittedRequests, c.allowedRequests)
 		}
 		return errors.Join(violations...)
 	}
@@ -257,15 +257,15 @@ func (c limitCase) check(x burstCounts, requests int64) error {
 	if x.providerCalls > c.allowedRequests {
 		report("the provider charged %d requests, but the limit allows %d", x.providerCalls, c.allowedRequests)
 	}
-	limit := c.allowedRequests * burstTokens
-	if unused := limit - x.loggedTokens; unused < 0 || unused >= burstTokens+x.interrupted*maxTokensCountedPerAbortedRequest {
-		report("%d of %d tokens are logged, with %d interrupted requests", x.loggedTokens, limit, x.interrupted)
+	limit := c.allowedRequests * burstTokensPerRequest
+	if unused := limit - x.loggedTokens; unused < 0 || unused >= burstTokensPerRequest+x.interruptedRequests*maxTokensCountedPerAbortedRequest {
+		report("%d of %d tokens are logged, with %d interrupted requests", x.loggedTokens, limit, x.interruptedRequests)
 	}
 	allAgree := x.clientOK == c.allowedRequests && x.clientRejected == requests-c.allowedRequests &&
-		x.providerCompleted == c.allowedRequests && x.served == c.allowedRequests
-	if !c.abortSome && !allAgree {
+		x.providerCompleted == c.allowedRequests && x.servedRequests == c.allowedRequests
+	if !c.abortSomeRequests && !allAgree {
 		report("clients received %d responses and %d rejections, the provider completed %d, the log has %d; want %d served",
-			x.clientOK, x.clientRejected, x.providerCompleted, x.served, c.allowedRequests)
+			x.clientOK, x.clientRejected, x.providerCompleted, x.servedRequests, c.allowedRequests)
 	}
 	return errors.Join(violations...)
 }
@@ -293,7 +293,7 @@ func (e *exactLimitsTest) checkUnderestimatedCharges() error {
 		}
 		x.addClientCounts(result)
 	}
-	if err := e.addServerCounts(tenant, &x); err != nil {
+	if err := e.addGatewayAndProviderCounts(tenant, &x); err != nil {
 		return err
 	}
 	fmt.Printf("provider charges more than was reserved, %d connections: limit %d tokens, charged %d, logged %d, %d served, %d rejected\n",

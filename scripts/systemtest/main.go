@@ -44,7 +44,7 @@ var systemTests = []systemTest{
 	{"soak", "run a long load and report the growth of memory and file descriptors", runSoak},
 	{"bench", "run all benchmarks", benchmarkCommand((*bench).runAll)},
 	{"bench-noisy", "measure a tenant's latency beside noisy neighbors", benchmarkCommand((*bench).measureNoisyNeighbors)},
-	{"bench-masking", "measure the cost of masking", benchmarkCommand((*bench).measureMasking)},
+	{"bench-masking", "measure the cost of masking", benchmarkCommand((*bench).measurePersonalDataMasking)},
 	{"bench-cluster", "measure failover, forwarding and replication", benchmarkCommand((*bench).measureCluster)},
 	{"bench-peer", "compare CPU time and memory with another gateway", benchmarkCommand((*bench).compareWithOtherGateway)},
 	{"failing-providers", "show how OpenAI's SDKs experience failing providers with and without Bulkhead", runFailingProviders},
@@ -52,18 +52,18 @@ var systemTests = []systemTest{
 
 // options holds the command-line flags; see newFlagSet for their meaning.
 type options struct {
-	binDir, toolsDir             string
-	seed                         uint64
-	selectedCaseNames            string
-	requestCount                 int
-	killCount, powerCutCount     int
-	faultCount                   int
-	timeLimit                    time.Duration
-	otherBinDir                  string
-	soakDuration                 time.Duration
-	short, failOnBystanderErrors bool
-	otherGatewayCommand          string
-	otherGatewayAPIKey           string
+	binDir, toolsDir                    string
+	seed                                uint64
+	selectedCaseNames                   string
+	requestCount                        int
+	killCount, powerCutCount            int
+	faultCount                          int
+	timeLimit                           time.Duration
+	secondBuildBinDir                   string
+	soakDuration                        time.Duration
+	short, failOnUnaffectedTenantErrors bool
+	otherGatewayCommand                 string
+	otherGatewayAPIKey                  string
 }
 
 func newFlagSet(o *options) *flag.FlagSet {
@@ -77,10 +77,10 @@ func newFlagSet(o *options) *flag.FlagSet {
 	flags.IntVar(&o.powerCutCount, "cuts", 20, "powercut: number of power cuts")
 	flags.IntVar(&o.faultCount, "faults", 40, "cluster: number of faults")
 	flags.DurationVar(&o.timeLimit, "for", 0, "cluster: start no fault after this time (default: no limit)")
-	flags.StringVar(&o.otherBinDir, "other", "", "cluster: directory of another build, for the fault \"upgrade\"")
+	flags.StringVar(&o.secondBuildBinDir, "other", "", "cluster: directory of another build, for the fault \"upgrade\"")
 	flags.DurationVar(&o.soakDuration, "d", time.Hour, "soak: duration")
 	flags.BoolVar(&o.short, "short", false, "bench: take a few minutes instead of about 25")
-	flags.BoolVar(&o.failOnBystanderErrors, "check", false,
+	flags.BoolVar(&o.failOnUnaffectedTenantErrors, "check", false,
 		"bench: fail if a noisy neighbor or a node loss causes errors for another tenant")
 	flags.StringVar(&o.otherGatewayCommand, "peer", "",
 		"bench-peer: shell command that serves the model \"mock\" of $UPSTREAM on 127.0.0.1:$PORT")

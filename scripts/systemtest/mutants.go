@@ -81,7 +81,7 @@ func runMutants(o *options) error {
 	for _, m := range mutants {
 		names = append(names, m.name)
 	}
-	selected, err := parseSelection(o.selectedCaseNames, names)
+	selected, err := parseSelectedNames(o.selectedCaseNames, names)
 	if err != nil {
 		return err
 	}

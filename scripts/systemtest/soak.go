@@ -20,8 +20,8 @@ const (
 	// test also covers starting and stopping workers.
 	soakIdleTimeout = time.Second
 
-	// maxExtraDescriptors is how many more file descriptors an idle supervisor may hold after the test.
-	maxExtraDescriptors = 32
+	// maxFileDescriptorGrowth is how many more file descriptors an idle supervisor may hold after the test.
+	maxFileDescriptorGrowth = 32
 )
 
 // resourceSample holds the resource usage of a node at one moment. The worker is that of the
@@ -160,7 +160,7 @@ func countDescriptors(pid int) int {
 func (s *soakTest) checkDescriptorsReleased(before int) error {
 	return testbed.Retry(10*time.Second, func() error {
 		after := countDescriptors(s.node.Process.Pid)
-		if after > before+maxExtraDescriptors {
+		if after > before+maxFileDescriptorGrowth {
 			return fmt.Errorf("the idle supervisor holds %d file descriptors, but held %d before the test", after, before)
 		}
 		fmt.Printf("soak: file descriptors of the idle supervisor: %d before, %d after\n", before, after)

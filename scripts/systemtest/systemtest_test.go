@@ -22,7 +22,7 @@ func TestMutationTestPatchesStillMatchTheSourceCode(t *testing.T) {
 	}
 }
 
-func TestFaultsAreSelectedByUniqueName(t *testing.T) {
+func TestChaosFaultsHaveUniqueNamesAndCanBeSelectedByName(t *testing.T) {
 	for _, f := range allFaults {
 		if f.checkAvailable != nil {
 			continue
@@ -55,10 +55,10 @@ func TestGeneratedTenantYAMLContainsConfiguredTierPluginAndLimit(t *testing.T) {
 	}
 }
 
-func TestBurstVerificationFailsIfLimitAdmittedOneRequestTooManyOrTooFew(t *testing.T) {
+func TestRateLimitCheckerDetectsOneRequestAdmittedTooManyOrTooFew(t *testing.T) {
 	const requests = 1000
 	tokenLimit := limitCase{allowedRequests: 40}
-	tokenLimitWithAborts := limitCase{allowedRequests: 40, abortSome: true}
+	tokenLimitWithAborts := limitCase{allowedRequests: 40, abortSomeRequests: true}
 	requestLimit := limitCase{allowedRequests: 100, countsRequests: true}
 
 	for _, c := range []struct {
@@ -72,9 +72,9 @@ func TestBurstVerificationFailsIfLimitAdmittedOneRequestTooManyOrTooFew(t *testi
 		{"one too many", tokenLimit, 41, nil, false},
 		{"one too few", tokenLimit, 39, nil, false},
 		{"neither served nor rejected", tokenLimit, 40, func(x *burstCounts) { x.otherErrors = 1 }, false},
-		{"bypassed the limits", tokenLimit, 40, func(x *burstCounts) { x.admitted = 39 }, false},
-		{"received but not logged", tokenLimit, 40, func(x *burstCounts) { x.served = 39 }, false},
-		{"one interrupted request", tokenLimitWithAborts, 39, func(x *burstCounts) { x.interrupted = 1 }, true},
+		{"bypassed the limits", tokenLimit, 40, func(x *burstCounts) { x.admittedRequests = 39 }, false},
+		{"received but not logged", tokenLimit, 40, func(x *burstCounts) { x.servedRequests = 39 }, false},
+		{"one interrupted request", tokenLimitWithAborts, 39, func(x *burstCounts) { x.interruptedRequests = 1 }, true},
 		{"one too few without interruption", tokenLimitWithAborts, 39, nil, false},
 		{"requests: exact", requestLimit, 100, nil, true},
 		{"requests: one too many", requestLimit, 101, nil, false},
@@ -82,7 +82,7 @@ func TestBurstVerificationFailsIfLimitAdmittedOneRequestTooManyOrTooFew(t *testi
 	} {
 		counts := burstCounts{
 			clientOK: c.served, clientRejected: requests - c.served, providerCalls: c.served, providerCompleted: c.served,
-			admitted: c.served, served: c.served, loggedTokens: c.served * burstTokens,
+			admittedRequests: c.served, servedRequests: c.served, loggedTokens: c.served * burstTokensPerRequest,
 		}
 		if c.change != nil {
 			c.change(&counts)
@@ -119,7 +119,7 @@ func TestLongestOutageIncludesTimeBeforeFirstAndAfterLastSuccess(t *testing.T) {
 
 const sampleEvent = "data: {\"x\":1}\n\n"
 
-func TestTruncatedBodiesAreNotComplete(t *testing.T) {
+func TestTruncatedResponseBodiesAreDetectedAsIncomplete(t *testing.T) {
 	for _, c := range []struct {
 		body         string
 		stream, want bool
@@ -138,7 +138,7 @@ func TestTruncatedBodiesAreNotComplete(t *testing.T) {
 	}
 }
 
-func TestSendChatKeepsRequestIDOfBrokenStream(t *testing.T) {
+func TestClientRecordsRequestIDEvenIfChatStreamBreaksOff(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("X-Request-Id", "req_1")

@@ -41,10 +41,10 @@ func applyAndCreateKey(cli testbed.CLI, tenant, manifests string) (string, error
 	return key.Key, err
 }
 
-// pluginSpec is the addition to a provider's spec that runs its adapter as a plugin process.
-const pluginSpec = ", plugin: true"
+// providerPluginYAML is the addition to a provider's spec that runs its adapter as a plugin process.
+const providerPluginYAML = ", plugin: true"
 
-// addOpenAIPlugin registers the plugin that pluginSpec requires.
+// addOpenAIPlugin registers the plugin that providerPluginYAML requires.
 func (h *harness) addOpenAIPlugin(cli testbed.CLI) error {
 	_, err := cli.Run("", "plugin", "add", "openai", filepath.Join(h.binDir, "bulkhead-provider-openai"))
 	return err
@@ -55,12 +55,12 @@ const reachableDailyTokenLimit = 400_000
 
 // chaosTenant is a tenant of a chaos test.
 type chaosTenant struct {
-	name          string
-	dedicated     bool   // has the tier "dedicated" instead of "standard"
-	usesPlugin    bool   // its adapter runs as a plugin process
-	tokenLimit    int64  // maximum tokens per day; 0 means no limit
-	limitIncrease int64  // tokens that administrators periodically add to tokenLimit
-	apiKey        string // set by createChaosTenants
+	name               string
+	dedicated          bool   // has the tier "dedicated" instead of "standard"
+	usesPlugin         bool   // its adapter runs as a plugin process
+	tokenLimit         int64  // maximum tokens per day; 0 means no limit
+	tokenLimitIncrease int64  // tokens that administrators periodically add to tokenLimit
+	apiKey             string // set by createChaosTenants
 }
 
 // recordsCallsBeforeSending reports whether the gateway replicates a record of each of the tenant's upstream calls
@@ -68,18 +68,18 @@ type chaosTenant struct {
 func (t *chaosTenant) recordsCallsBeforeSending() bool { return t.dedicated || t.tokenLimit > 0 }
 
 func (h *harness) chaosTenantManifests(t *chaosTenant) string {
-	tenant := testbed.Tenant{Name: t.name, ExtraSpec: tierSpec(t.dedicated)}
+	tenant := testbed.Tenant{Name: t.name, ExtraSpec: tenantTierYAML(t.dedicated)}
 	if t.tokenLimit > 0 {
 		tenant.Limits = dailyTokenLimit(t.tokenLimit)
 	}
 	if t.usesPlugin {
-		return h.tenantManifests(tenant, pluginSpec)
+		return h.tenantManifests(tenant, providerPluginYAML)
 	}
 	return h.tenantManifests(tenant, "")
 }
 
-// tierSpec returns the addition to a tenant's spec that selects its tier.
-func tierSpec(dedicated bool) string {
+// tenantTierYAML returns the addition to a tenant's spec that selects its tier.
+func tenantTierYAML(dedicated bool) string {
 	if dedicated {
 		return ", tier: dedicated"
 	}

@@ -14,14 +14,14 @@ import (
 // errNothingServed fails a chaos test whose checks would pass vacuously.
 var errNothingServed = errors.New("no client received a complete response, so the test proves nothing")
 
-// readLog returns a tenant's entire request log.
-func readLog(cli testbed.CLI, tenant string) (invariant.Log, error) {
+// readRequestLog returns a tenant's entire request log.
+func readRequestLog(cli testbed.CLI, tenant string) (invariant.Log, error) {
 	records, err := cli.RequestLog(tenant, "--limit", "1000000")
 	return invariant.NewLog(records), err
 }
 
-// readLedger returns the usage report's row for each tenant.
-func readLedger(cli testbed.CLI) (map[string]testbed.UsageRow, error) {
+// readUsageTotalsByTenant returns the usage report's row for each tenant.
+func readUsageTotalsByTenant(cli testbed.CLI) (map[string]testbed.UsageRow, error) {
 	rows, err := cli.UsageReport("tenant")
 	byTenant := map[string]testbed.UsageRow{}
 	for _, row := range rows {
@@ -30,12 +30,12 @@ func readLedger(cli testbed.CLI) (map[string]testbed.UsageRow, error) {
 	return byTenant, err
 }
 
-// checkLedger waits until the cluster's usage totals (the ledger) agree with the request logs; workers
+// checkUsageTotalsMatchRequestLogs waits until the cluster's usage totals (the ledger) agree with the request logs; workers
 // report their usage about once a second. It also verifies that billed tokens, plus those of requests
 // with an unknown outcome, stay within each tenant's limit.
-func checkLedger(cli testbed.CLI, histories []invariant.History) error {
+func checkUsageTotalsMatchRequestLogs(cli testbed.CLI, histories []invariant.History) error {
 	return testbed.Retry(time.Minute, func() error {
-		rows, err := readLedger(cli)
+		rows, err := readUsageTotalsByTenant(cli)
 		if err != nil {
 			return err
 		}

@@ -61,7 +61,7 @@ type Node struct {
 	Token    string            // admin token
 	DevEnv   map[string]string // the variables in dev.env; nil for a server
 
-	logOffset int64 // size of the log before the latest start
+	logSizeAtLastStart int64 // size of the log before the latest start
 }
 
 // NewNode returns an unconfigured node that runs program and keeps its files in dir.
@@ -144,7 +144,7 @@ func (n *Node) Start() error {
 	if err != nil {
 		return err
 	}
-	n.logOffset = info.Size()
+	n.logSizeAtLastStart = info.Size()
 
 	cmd := n.Command(n.Program, n.Args...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+n.TempDir)
@@ -260,7 +260,7 @@ func (n *Node) LogSinceStart() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return string(log[min(n.logOffset, int64(len(log))):]), nil
+	return string(log[min(n.logSizeAtLastStart, int64(len(log))):]), nil
 }
 
 // LogTail returns the end of the supervisor's log, for error messages.

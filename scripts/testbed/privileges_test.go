@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestCanSwitchUserAgreesWithKernel(t *testing.T) {
+func TestCanSwitchUserPredictsWhetherChildCanStartAsAnotherUser(t *testing.T) {
 	for _, id := range []int{0, 1234, 65534, 700_007} {
 		cmd := exec.Command("/proc/self/exe", "-test.run=^$")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}}

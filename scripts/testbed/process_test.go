@@ -21,7 +21,7 @@ func startShell(t *testing.T, script string, processes int) (*Child, []ProcessIn
 	return c, ProcessTree(c.Process.Pid)
 }
 
-func TestKillEndsFrozenDescendants(t *testing.T) {
+func TestKillAlsoTerminatesSuspendedDescendantProcesses(t *testing.T) {
 	c, tree := startShell(t, "sh -c 'sleep 1000 & wait' & wait", 3)
 	if tree[0].PID != c.Process.Pid {
 		t.Errorf("process tree %+v does not start with the child", tree)

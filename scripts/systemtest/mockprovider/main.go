@@ -57,12 +57,12 @@ type callCounts struct {
 }
 
 type server struct {
-	mu      sync.Mutex
-	counts  map[string]callCounts // request counts by the label in the prompt's directive
-	callLog *json.Encoder         // nil if calls are not logged
+	mu                sync.Mutex
+	callCountsByLabel map[string]callCounts // request counts by the label in the prompt's directive
+	callLog           *json.Encoder         // nil if calls are not logged
 }
 
-func newServer() *server { return &server{counts: map[string]callCounts{}} }
+func newServer() *server { return &server{callCountsByLabel: map[string]callCounts{}} }
 
 func (s *server) serveConn(conn net.Conn) {
 	defer conn.Close()
@@ -110,12 +110,12 @@ func (s *server) recordCall(call record.ProviderCall) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	counts := s.counts[call.Label]
+	counts := s.callCountsByLabel[call.Label]
 	counts.Requests++
 	if call.Complete && call.Status == http.StatusOK {
 		counts.Complete++
 	}
-	s.counts[call.Label] = counts
+	s.callCountsByLabel[call.Label] = counts
 	if s.callLog != nil {
 		s.callLog.Encode(call)
 	}
@@ -126,8 +126,8 @@ func (s *server) encodeCounts(reset bool) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if reset {
-		clear(s.counts)
+		clear(s.callCountsByLabel)
 	}
-	encoded, _ := json.Marshal(s.counts)
+	encoded, _ := json.Marshal(s.callCountsByLabel)
 	return encoded
 }

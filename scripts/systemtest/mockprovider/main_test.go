@@ -15,13 +15,13 @@ import (
 	"time"
 )
 
-func TestStreamIsWrittenEventByEvent(t *testing.T) {
+func TestMockProviderWritesEachStreamEventSeparately(t *testing.T) {
 	t.Parallel()
 	ours, theirs := net.Pipe() // Each read returns at most one write.
 	go func() {
 		defer theirs.Close()
 		w := &responseWriter{conn: theirs}
-		w.writeStream(directive{chunkCount: 5, chunkBytes: 8, inputTokens: 3, outputTokens: 5})
+		w.writeStream(responseDirective{chunkCount: 5, chunkBytes: 8, inputTokens: 3, outputTokens: 5})
 	}()
 	buf := make([]byte, 64<<10)
 	for i := 0; ; i++ {

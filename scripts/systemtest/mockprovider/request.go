@@ -17,11 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// directive controls one response. It is written at the start of the prompt, and every setting
+// responseDirective controls one response. It is written at the start of the prompt, and every setting
 // is optional:
 //
 //	[[mock l=50 c=100 d=10 a=1024 s=32 h=1 e=503 k=A u=0 i=256 o=256]]
-type directive struct {
+type responseDirective struct {
 	latency      time.Duration // l: milliseconds before the response
 	chunkCount   int           // c: number of content events in a stream
 	chunkDelay   time.Duration // d: milliseconds between events
@@ -35,8 +35,8 @@ type directive struct {
 	outputTokens int           // o: reported output tokens
 }
 
-func parseDirective(body []byte) directive {
-	d := directive{
+func parseDirective(body []byte) responseDirective {
+	d := responseDirective{
 		chunkCount:   10,
 		contentBytes: 1024,
 		chunkBytes:   32,

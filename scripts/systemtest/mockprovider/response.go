@@ -27,7 +27,7 @@ type responseWriter struct {
 }
 
 // write writes the response that d describes.
-func (w *responseWriter) write(d directive, stream bool) error {
+func (w *responseWriter) write(d responseDirective, stream bool) error {
 	switch {
 	case d.status != http.StatusOK:
 		return w.writeJSON(d.status, []byte(errorBody))
@@ -46,7 +46,7 @@ func (w *responseWriter) writeJSON(status int, body []byte) error {
 	return err
 }
 
-func completionBody(d directive) []byte {
+func completionBody(d responseDirective) []byte {
 	body := make([]byte, 0, d.contentBytes+400)
 	body = append(body, completionPrefix...)
 	body = append(body, bytes.Repeat([]byte("x"), d.contentBytes)...)
@@ -58,14 +58,14 @@ func completionBody(d directive) []byte {
 	return append(body, '}')
 }
 
-func usageField(d directive) string {
+func usageField(d responseDirective) string {
 	return fmt.Sprintf(`"usage":{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d}`,
 		d.inputTokens, d.outputTokens, d.inputTokens+d.outputTokens)
 }
 
 // writeStream writes a chunked event stream with one write per event, as real providers do, so
 // that the gateway pays for one wake-up per event.
-func (w *responseWriter) writeStream(d directive) error {
+func (w *responseWriter) writeStream(d responseDirective) error {
 	if _, err := io.WriteString(w.conn, streamHeaders); err != nil {
 		return err
 	}

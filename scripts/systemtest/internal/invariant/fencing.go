@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// maxCallTransitMicros is how long after the first provider call of a tenant's new worker a call of its
+// maxProviderCallNetworkDelayMicros is how long after the first provider call of a tenant's new worker a call of its
 // previous worker may still arrive, because it was sent earlier and delayed in the network or in a
 // queue.
-const maxCallTransitMicros = 250_000
+const maxProviderCallNetworkDelayMicros = 250_000
 
 // CheckFencing verifies that a tenant had one active worker at a time. An epoch is the number of one run
 // of the tenant's worker. The rules are that each epoch calls the provider from one node, no call of an
@@ -20,7 +20,7 @@ func CheckFencing(calls []Call, log Log) []error {
 	calls = slices.Clone(calls)
 	slices.SortStableFunc(calls, func(a, b Call) int { return cmp.Compare(a.ArrivalMicros, b.ArrivalMicros) })
 
-	timeline, violations := buildTimeline(calls, log)
+	timeline, violations := buildWorkerRunTimeline(calls, log)
 	for _, call := range calls {
 		if err := timeline.checkCallNotFromReplacedWorker(call, log); err != nil {
 			violations = append(violations, err)
@@ -29,30 +29,30 @@ func CheckFencing(calls []Call, log Log) []error {
 	return violations
 }
 
-// epochSpan is the period from the first to the last provider call of one epoch (one run of a tenant's worker).
-type epochSpan struct {
+// workerRunPeriod is the period from the first to the last provider call of one epoch (one run of a tenant's worker).
+type workerRunPeriod struct {
 	epoch               uint64
 	firstCall, lastCall Call
 }
 
 // wasSentAfterStart reports whether call reached the provider so long after the first call of the worker
 // run s that network delay cannot explain it, so that it must have been sent after that run began.
-func (s epochSpan) wasSentAfterStart(call Call) bool {
-	return call.ArrivalMicros > s.firstCall.ArrivalMicros+maxCallTransitMicros
+func (s workerRunPeriod) wasSentAfterStart(call Call) bool {
+	return call.ArrivalMicros > s.firstCall.ArrivalMicros+maxProviderCallNetworkDelayMicros
 }
 
 // millisAfterStart returns how many milliseconds after the first provider call of the worker run s the
 // given call arrived.
-func (s epochSpan) millisAfterStart(call Call) int64 {
+func (s workerRunPeriod) millisAfterStart(call Call) int64 {
 	return (call.ArrivalMicros - s.firstCall.ArrivalMicros) / 1000
 }
 
-// epochTimeline holds the active period of each epoch (run of a tenant's worker), oldest first.
-type epochTimeline []epochSpan
+// workerRunTimeline holds the active period of each epoch (run of a tenant's worker), oldest first.
+type workerRunTimeline []workerRunPeriod
 
-// epochThatLoggedOutcome returns the epoch (run of the tenant's worker) that wrote the outcome of call to the
+// workerRunThatLoggedOutcome returns the epoch (run of the tenant's worker) that wrote the outcome of call to the
 // request log. ok is false if no known outcome was logged.
-func epochThatLoggedOutcome(call Call, log Log) (epoch uint64, ok bool) {
+func workerRunThatLoggedOutcome(call Call, log Log) (epoch uint64, ok bool) {
 	for _, r := range log[call.RequestID] {
 		if r.Attempts == call.Attempt && r.Code != CodeOutcomeUnknown {
 			return r.Epoch, true
@@ -61,24 +61,24 @@ func epochThatLoggedOutcome(call Call, log Log) (epoch uint64, ok bool) {
 	return 0, false
 }
 
-// buildTimeline derives the active period of each epoch (run of the tenant's worker) from the provider
+// buildWorkerRunTimeline derives the active period of each epoch (run of the tenant's worker) from the provider
 // calls, which are sorted by arrival. It also returns a violation for each call that a second node made
 // during an epoch.
-func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
+func buildWorkerRunTimeline(calls []Call, log Log) (workerRunTimeline, []error) {
 	callsByEpoch := map[uint64][]Call{}
 	for _, call := range calls {
-		if epoch, ok := epochThatLoggedOutcome(call, log); ok {
+		if epoch, ok := workerRunThatLoggedOutcome(call, log); ok {
 			callsByEpoch[epoch] = append(callsByEpoch[epoch], call)
 		}
 	}
 
-	var timeline epochTimeline
+	var timeline workerRunTimeline
 	var violations []error
 	for _, epoch := range slices.Sorted(maps.Keys(callsByEpoch)) {
 		epochCalls := callsByEpoch[epoch]
 		owner := nodeWithMostCalls(epochCalls)
 		first := slices.IndexFunc(epochCalls, func(call Call) bool { return call.Node == owner })
-		span := epochSpan{epoch: epoch, firstCall: epochCalls[first]}
+		span := workerRunPeriod{epoch: epoch, firstCall: epochCalls[first]}
 
 		// A worker may also log calls that the tenant's previous node sent. Those arrive before or just after
 		// the worker's own first call, so only later calls from another node are violations.
@@ -105,9 +105,9 @@ func nodeWithMostCalls(calls []Call) string {
 }
 
 // checkCallNotFromReplacedWorker returns an error if call reached the provider after a newer worker had replaced its sender.
-func (t epochTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error {
-	if epoch, ok := epochThatLoggedOutcome(call, log); ok {
-		next := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch > epoch })
+func (t workerRunTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error {
+	if epoch, ok := workerRunThatLoggedOutcome(call, log); ok {
+		next := slices.IndexFunc(t, func(s workerRunPeriod) bool { return s.epoch > epoch })
 		if next >= 0 && t[next].wasSentAfterStart(call) {
 			return fmt.Errorf("%s: %s of epoch %d reached the provider %d ms after the first call of epoch %d",
 				call.Tenant, call, epoch, t[next].millisAfterStart(call), t[next].epoch)
@@ -118,7 +118,7 @@ func (t epochTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error 
 	// The worker that sent the call did not log its outcome. Either a later worker logged it as unknown, or
 	// the record was lost with a node.
 	for _, r := range log[call.RequestID] {
-		i := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch == r.Epoch })
+		i := slices.IndexFunc(t, func(s workerRunPeriod) bool { return s.epoch == r.Epoch })
 		if i >= 0 && r.Attempts == call.Attempt && t[i].wasSentAfterStart(call) && t[i].firstCall.Node != call.Node {
 			return fmt.Errorf("%s: %s, resolved by epoch %d, reached the provider %d ms after that epoch's first call",
 				call.Tenant, call, r.Epoch, t[i].millisAfterStart(call))
@@ -130,8 +130,8 @@ func (t epochTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error 
 // checkSenderOfUnloggedCall checks a provider call whose outcome no worker logged. The node that sent it must
 // have been running the tenant's worker: in the epoch (worker run) that was current when the call
 // arrived, in the next one, or in an epoch between them that logged nothing.
-func (t epochTimeline) checkSenderOfUnloggedCall(call Call) error {
-	var current, next *epochSpan
+func (t workerRunTimeline) checkSenderOfUnloggedCall(call Call) error {
+	var current, next *workerRunPeriod
 	for i := range t {
 		if t[i].wasSentAfterStart(call) {
 			current = &t[i]

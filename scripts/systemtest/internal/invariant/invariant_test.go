@@ -113,7 +113,7 @@ func TestCheckBillingDetectsLostAndDuplicateCharges(t *testing.T) {
 	}
 }
 
-func TestLogTotalsSumAllRecords(t *testing.T) {
+func TestRequestLogTotalsIncludeEveryRecord(t *testing.T) {
 	log := NewLog([]testbed.LogRecord{
 		{RequestID: "a", Outcome: OutcomeServed, InputTokens: 3, OutputTokens: 4},
 		{RequestID: "b", Outcome: "failed", InputTokens: 1},
@@ -123,7 +123,7 @@ func TestLogTotalsSumAllRecords(t *testing.T) {
 	}
 }
 
-func TestCheckKeysDetectsNonLinearizableHistories(t *testing.T) {
+func TestNonLinearizableAPIKeyOperationsAreDetected(t *testing.T) {
 	type history = []KeyOperation
 	action := func(action KeyAction, ok bool) func(begin, end int64) KeyOperation {
 		return func(begin, end int64) KeyOperation {
@@ -157,7 +157,7 @@ func TestCheckKeysDetectsNonLinearizableHistories(t *testing.T) {
 	}
 }
 
-func TestReadCallsParsesProviderLog(t *testing.T) {
+func TestMockProviderCallLogIsParsed(t *testing.T) {
 	const text = `{"client_request_id":"req_a-b-12","label":"t","complete":true,"status":200,"input":3,"output":4,"peer":"10.77.77.11","at":17}
 {"client_request_id":"x","label":"t","complete":false,"status":0,"peer":"10.77.77.10","at":18}
 {"client_req`

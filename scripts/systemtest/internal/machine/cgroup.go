@@ -14,10 +14,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// priorityCPUShares gives the priority cgroup the CPU weight of eight tasks, so that other work on
+// highPriorityCgroupCPUShares gives the priority cgroup the CPU weight of eight tasks, so that other work on
 // the machine disturbs a benchmark less. A higher weight would starve the kernel's threads, which
 // are outside the cgroup, and fsync would then take hundreds of milliseconds.
-const priorityCPUShares = "8192"
+const highPriorityCgroupCPUShares = "8192"
 
 // priorityCgroupPrefix, followed by its creator's PID, is the name of a priority cgroup.
 const priorityCgroupPrefix = "bulkhead-systemtest-"
@@ -63,7 +63,7 @@ func JoinPriorityCgroup() error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "cpu.shares"), []byte(priorityCPUShares), 0); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "cpu.shares"), []byte(highPriorityCgroupCPUShares), 0); err != nil {
 		return err
 	}
 	return moveToCgroup(dir)

@@ -16,7 +16,7 @@ import (
 // withDisk calls body with an empty simulated disk, in a child process with its own mount and PID namespaces.
 func withDisk(t *testing.T, body func(d *Disk)) {
 	t.Helper()
-	runConfined(t, CheckDisks(), "", func() {
+	runTestInNewNamespaces(t, CheckDisks(), "", func() {
 		d, err := NewDisk(filepath.Join(t.TempDir(), "disk"), 64<<20)
 		requireNoError(t, err)
 		body(d)
@@ -41,7 +41,7 @@ func readFile(d *Disk, name string) string {
 	return string(content)
 }
 
-func TestSnapshotHoldsOnlySyncedData(t *testing.T) {
+func TestDiskSnapshotHoldsOnlyFsyncedData(t *testing.T) {
 	withDisk(t, func(d *Disk) {
 		writeSynced(t, d, "synced", "kept")
 		requireNoError(t, os.WriteFile(filepath.Join(d.Dir, "cached"), bytes.Repeat([]byte("lost"), 1000), 0o600))
@@ -59,7 +59,7 @@ func TestSnapshotHoldsOnlySyncedData(t *testing.T) {
 	})
 }
 
-func TestWipeRemovesAllFiles(t *testing.T) {
+func TestWipingSimulatedDiskRemovesAllFiles(t *testing.T) {
 	withDisk(t, func(d *Disk) {
 		writeSynced(t, d, "a", "old")
 		requireNoError(t, d.Wipe())
@@ -100,7 +100,7 @@ func TestFailedDiskKeepsSyncedDataAfterRemount(t *testing.T) {
 	})
 }
 
-func TestThrottleDelaysSyncedWrites(t *testing.T) {
+func TestThrottledDiskDelaysFsyncedWrites(t *testing.T) {
 	if err := CheckThrottling(); err != nil {
 		t.Skip(err)
 	}

@@ -12,12 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fillerFile is the name of the file with which Fill occupies the free space.
-const fillerFile = "systemtest-filler"
+// diskSpaceFillerFileName is the name of the file with which Fill occupies the free space.
+const diskSpaceFillerFileName = "systemtest-filler"
 
 // Fill allocates all free space until Unfill is called.
 func (d *Disk) Fill() error {
-	file, err := os.OpenFile(filepath.Join(d.Dir, fillerFile), os.O_CREATE|os.O_RDWR, 0o600)
+	file, err := os.OpenFile(filepath.Join(d.Dir, diskSpaceFillerFileName), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return fmt.Errorf("fill disk: %w", err)
 	}
@@ -40,7 +40,7 @@ func (d *Disk) Fill() error {
 
 // Unfill frees the space that Fill allocated, if any.
 func (d *Disk) Unfill() error {
-	if err := os.Remove(filepath.Join(d.Dir, fillerFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(d.Dir, diskSpaceFillerFileName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("free disk space: %w", err)
 	}
 	return nil
@@ -58,7 +58,7 @@ func (d *Disk) Throttle(writesPerSecond int) error {
 	}
 
 	rule := fmt.Sprintf("%s %d", strings.TrimSpace(string(deviceNumber)), writesPerSecond)
-	for _, path := range throttleFiles() {
+	for _, path := range cgroupWriteLimitFiles() {
 		if err := os.WriteFile(path, []byte(rule), 0); err != nil {
 			return fmt.Errorf("throttle disk: %w", err)
 		}
@@ -68,7 +68,7 @@ func (d *Disk) Throttle(writesPerSecond int) error {
 
 // CheckThrottling returns an error that explains why Throttle is unavailable, or nil.
 func CheckThrottling() error {
-	for _, path := range throttleFiles() {
+	for _, path := range cgroupWriteLimitFiles() {
 		file, err := os.OpenFile(path, os.O_WRONLY, 0)
 		if err != nil {
 			return fmt.Errorf("throttling requires the cgroup v1 blkio controller: %w", err)
@@ -78,9 +78,9 @@ func CheckThrottling() error {
 	return nil
 }
 
-// throttleFiles returns the write limit files of this process's cgroup and of the root cgroup,
+// cgroupWriteLimitFiles returns the write limit files of this process's cgroup and of the root cgroup,
 // which holds the file system's kernel threads.
-func throttleFiles() []string {
+func cgroupWriteLimitFiles() []string {
 	const root, name = "/sys/fs/cgroup/blkio", "blkio.throttle.write_iops_device"
 	paths := []string{filepath.Join(root, name)}
 	if _, cgroup := currentCgroup("blkio"); cgroup != "" && cgroup != "/" {

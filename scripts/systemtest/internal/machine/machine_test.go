@@ -28,9 +28,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runConfined skips the test if unavailable is not nil. Otherwise it runs the test again under
+// runTestInNewNamespaces skips the test if unavailable is not nil. Otherwise it runs the test again under
 // Confine, and calls body in that run.
-func runConfined(t *testing.T, unavailable error, host string, body func()) {
+func runTestInNewNamespaces(t *testing.T, unavailable error, host string, body func()) {
 	t.Helper()
 	switch {
 	case unavailable != nil:
@@ -102,7 +102,7 @@ func TestNetworkFaultsAffectOnlyTheIntendedLinks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for many connection timeouts")
 	}
-	runConfined(t, CheckHosts(), ClientHost, func() {
+	runTestInNewNamespaces(t, CheckHosts(), ClientHost, func() {
 		for _, host := range allHosts {
 			requireNoError(t, Placement{Host: host}.Command(Self, "echo", HostIP(host)+":7").Start())
 			testbed.Eventually(t, "the echo server to listen", func() bool { return probeBetweenHosts(ClientHost, host) == probeReachable })
@@ -135,8 +135,8 @@ func TestNetworkFaultsAffectOnlyTheIntendedLinks(t *testing.T) {
 	})
 }
 
-func TestClockOffsetIncreasesUptime(t *testing.T) {
-	runConfined(t, CheckHosts(), ClientHost, func() {
+func TestProcessStartedWithClockOffsetSeesLargerSystemUptime(t *testing.T) {
+	runTestInNewNamespaces(t, CheckHosts(), ClientHost, func() {
 		uptime := func(offset time.Duration) time.Duration {
 			out, err := Placement{Host: "n0", ClockOffset: offset}.Command("cat", "/proc/uptime").Output()
 			requireNoError(t, err)

@@ -72,9 +72,9 @@ table inet faults {
 	return nil
 }
 
-// addressRules returns one rule per host that applies action to packets whose field ("saddr" or
+// firewallRulesForHosts returns one rule per host that applies action to packets whose field ("saddr" or
 // "daddr") is that host's address.
-func addressRules(field, action string, hosts []string) []string {
+func firewallRulesForHosts(field, action string, hosts []string) []string {
 	var rules []string
 	for _, host := range hosts {
 		rules = append(rules, fmt.Sprintf("ip %s %s %s", field, HostIP(host), action))
@@ -84,12 +84,12 @@ func addressRules(field, action string, hosts []string) []string {
 
 // DropInbound drops the packets that host receives from peers, which is a one-way partition.
 func DropInbound(host string, peers ...string) error {
-	return setFirewall(host, addressRules("saddr", "drop", peers), nil)
+	return setFirewall(host, firewallRulesForHosts("saddr", "drop", peers), nil)
 }
 
 // Partition drops the packets between host and peers in both directions.
 func Partition(host string, peers ...string) error {
-	return setFirewall(host, addressRules("saddr", "drop", peers), addressRules("daddr", "drop", peers))
+	return setFirewall(host, firewallRulesForHosts("saddr", "drop", peers), firewallRulesForHosts("daddr", "drop", peers))
 }
 
 // Isolate drops all packets to and from host, including those of clients.
@@ -102,11 +102,11 @@ func Isolate(host string) error {
 func ResetConnections(host string, peers ...string) error {
 	const action = "tcp flags & rst == 0 reject with tcp reset"
 	for _, peer := range peers {
-		if err := setFirewall(peer, addressRules("saddr", action, []string{host}), nil); err != nil {
+		if err := setFirewall(peer, firewallRulesForHosts("saddr", action, []string{host}), nil); err != nil {
 			return err
 		}
 	}
-	return setFirewall(host, addressRules("saddr", action, peers), nil)
+	return setFirewall(host, firewallRulesForHosts("saddr", action, peers), nil)
 }
 
 // Unplug takes the link of host down, so that its interface loses the carrier.
