@@ -50,7 +50,7 @@ func (h *keyHandlers) register(api *API) {
 	registerOperation(api, post("unwrap-key", "/unwrap", "Exchange the token of a one-time link for its key; needs no other credential"),
 		h.authzResourceForOneTimeLink, h.redeemOneTimeLink)
 	registerOperation(api, post("pass-launch", "/launches", "Record that a project passed the launch check, which allows long-lived keys"),
-		h.authzResourceForReadinessCheck, h.recordPassedReadinessCheck)
+		h.authzResourceForLaunchCheck, h.recordPassedLaunchCheck)
 	registerOperation(api, get("list-keys", "/keys", "List keys"),
 		h.authzResourceFuncForList("keys"), h.listKeys)
 	registerOperation(api, get("key-rotations", "/keys/rotations", "List rotated keys that are still valid, and whether they are in use"),
@@ -302,13 +302,13 @@ func (h *keyHandlers) updateKey(ctx context.Context, in *keyInput, action string
 	return respond(out), nil
 }
 
-func (h *keyHandlers) authzResourceForReadinessCheck(_ context.Context, in *bodyInput[wire.Launch]) (authz.Resource, error) {
+func (h *keyHandlers) authzResourceForLaunchCheck(_ context.Context, in *bodyInput[wire.Launch]) (authz.Resource, error) {
 	resource, err := h.authzResourceForTenant(string(in.Body.Tenant))
 	resource.Object = "Project " + string(in.Body.Tenant) + "/" + in.Body.Project
 	return resource, err
 }
 
-func (h *keyHandlers) recordPassedReadinessCheck(ctx context.Context, in *bodyInput[wire.Launch]) (*noContent, error) {
+func (h *keyHandlers) recordPassedLaunchCheck(ctx context.Context, in *bodyInput[wire.Launch]) (*noContent, error) {
 	cmd := &command.RecordLaunchCheck{Tenant: in.Body.Tenant, Project: in.Body.Project}
 	_, err := h.commitCommand(ctx, "record launch check", in.commandID, cmd)
 	return nil, err

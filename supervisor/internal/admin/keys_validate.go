@@ -49,7 +49,7 @@ func buildKey(view *state.View, creator access.Principal, req *wire.CreateKey, n
 
 	isTrialKey := !expiry.IsZero() && !expiry.After(now.Add(wire.TrialKeyLifetime+clockSkewAllowance))
 	if !isTrialKey {
-		if err := requirePassedReadinessCheck(view, req); err != nil {
+		if err := requirePassedLaunchCheck(view, req); err != nil {
 			return command.Key{}, err
 		}
 	}
@@ -167,9 +167,9 @@ func availableModels(view *state.View, tenant bulkhead.TenantID) []string {
 	return names
 }
 
-// requirePassedReadinessCheck returns an error if the key's environment requires the launch check (the readiness test run
+// requirePassedLaunchCheck returns an error if the key's environment requires the launch check (the readiness test run
 // by "bulkhead doctor --launch") and the key's project has not passed it.
-func requirePassedReadinessCheck(view *state.View, req *wire.CreateKey) error {
+func requirePassedLaunchCheck(view *state.View, req *wire.CreateKey) error {
 	project, meta, ok := view.Object(manifest.Ref{Kind: manifest.KindProject, Tenant: req.Tenant, Name: req.Project})
 	if !ok || meta.LaunchedAt > 0 {
 		return nil

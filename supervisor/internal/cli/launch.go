@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// readinessCheckOptions holds the flags of doctor --launch.
-type readinessCheckOptions struct {
+// launchCheckOptions holds the flags of doctor --launch.
+type launchCheckOptions struct {
 	enabled          bool
 	teams            []string
 	gatewayURL       string
@@ -20,7 +20,7 @@ type readinessCheckOptions struct {
 	skipConfirmation bool
 }
 
-func (o *readinessCheckOptions) addFlags(c *cobra.Command) {
+func (o *launchCheckOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&o.enabled, "launch", false, "check with real requests that teams are ready for production")
 	f.StringArrayVar(&o.teams, "team", nil, "with --launch, a team as TENANT/PROJECT; may be repeated")
@@ -29,9 +29,9 @@ func (o *readinessCheckOptions) addFlags(c *cobra.Command) {
 	f.BoolVar(&o.skipConfirmation, "yes", false, "with --launch, do not ask for confirmation")
 }
 
-// runReadinessCheck tests whether the selected projects are ready for production, and prints the findings. A failed
+// runLaunchCheck tests whether the selected projects are ready for production, and prints the findings. A failed
 // check sets the exit status instead of returning an error.
-func (a *app) runReadinessCheck(cmd *cobra.Command, o readinessCheckOptions) error {
+func (a *app) runLaunchCheck(cmd *cobra.Command, o launchCheckOptions) error {
 	ctx := cmd.Context()
 	if len(o.teams) == 0 {
 		return usageErrorf("doctor --launch: --team TENANT/PROJECT is required")
@@ -44,7 +44,7 @@ func (a *app) runReadinessCheck(cmd *cobra.Command, o readinessCheckOptions) err
 		return err
 	}
 	a.auditReason = cmp.Or(a.auditReason, "launch check")
-	checker, err := a.newReadinessChecker(ctx, o.gatewayURL, o.model)
+	checker, err := a.newLaunchChecker(ctx, o.gatewayURL, o.model)
 	if err != nil {
 		return err
 	}
@@ -61,9 +61,9 @@ func (a *app) runReadinessCheck(cmd *cobra.Command, o readinessCheckOptions) err
 	return errors.Join(a.printFindings(findings), ctx.Err())
 }
 
-// newReadinessChecker returns a checker of production readiness that sends its requests for model to the inference API
+// newLaunchChecker returns a checker of production readiness that sends its requests for model to the inference API
 // at url.
-func (a *app) newReadinessChecker(ctx context.Context, url, model string) (*launchcheck.Checker, error) {
+func (a *app) newLaunchChecker(ctx context.Context, url, model string) (*launchcheck.Checker, error) {
 	gateway, err := a.newInferenceClient(url)
 	if err != nil {
 		return nil, err

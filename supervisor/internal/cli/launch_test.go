@@ -180,13 +180,13 @@ func (d *fakeGateway) commitReceipt(k *command.Key, request bulkhead.RequestID, 
 	d.fixture.CommitReceipts(d.t, rec)
 }
 
-// startReadinessCheckFixture starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
-func startReadinessCheckFixture(t *testing.T, desired string) (*shell, *fakeGateway) {
+// startLaunchCheckFixture starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
+func startLaunchCheckFixture(t *testing.T, desired string) (*shell, *fakeGateway) {
 	s, f := startNode(t)
-	return prepareReadinessCheckFixture(s, f, desired)
+	return prepareLaunchCheckFixture(s, f, desired)
 }
 
-func prepareReadinessCheckFixture(s *shell, f *admintest.Fixture, desired string) (*shell, *fakeGateway) {
+func prepareLaunchCheckFixture(s *shell, f *admintest.Fixture, desired string) (*shell, *fakeGateway) {
 	t := s.t
 	s.mustRun("apply", "-f", s.tempFile("ready.yaml", desired))
 	s.mustRun("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
@@ -198,9 +198,9 @@ func prepareReadinessCheckFixture(s *shell, f *admintest.Fixture, desired string
 	return s, d
 }
 
-type readinessFinding struct{ Team, Env, Check, Result, Why string }
+type launchCheckFinding struct{ Team, Env, Check, Result, Why string }
 
-func (s *shell) runReadinessCheck(args ...string) (status int, found []readinessFinding, errs string) {
+func (s *shell) runLaunchCheck(args ...string) (status int, found []launchCheckFinding, errs string) {
 	s.t.Helper()
 	status, out, errs := s.run(append([]string{"doctor", "--launch", "-o", "json", "--yes"}, args...)...)
 	if err := json.Unmarshal([]byte(out), &found); err != nil {
@@ -209,10 +209,10 @@ func (s *shell) runReadinessCheck(args ...string) (status int, found []readiness
 	return status, found, errs
 }
 
-func TestProductionReadinessCheckPassesForCorrectlyConfiguredTeams(t *testing.T) {
+func TestLaunchCheckPassesForCorrectlyConfiguredTeams(t *testing.T) {
 	t.Parallel()
-	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
-	status, found, errs := s.runReadinessCheck("--team", "acme/web", "--team", "globex/shop")
+	s, d := startLaunchCheckFixture(t, productionReadyTeamsManifest)
+	status, found, errs := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
 	if status != cli.ExitOK || !strings.Contains(errs, "send two small requests to "+s.env["BULKHEAD_URL"]) {
 		t.Errorf("exit %d: %+v\n%s", status, found, errs)
 	}
@@ -241,16 +241,16 @@ func TestProductionReadinessCheckPassesForCorrectlyConfiguredTeams(t *testing.T)
 	}
 	// Each run of the check creates new service accounts, so a second run is not blocked by the daily limit that the
 	// first one used up.
-	if status, again, _ := s.runReadinessCheck("--team", "acme/web"); status != cli.ExitOK {
+	if status, again, _ := s.runLaunchCheck("--team", "acme/web"); status != cli.ExitOK {
 		t.Errorf("the second run: %+v", again)
 	}
 }
 
-func TestProductionReadinessCheckWorksWithoutPermissionToReadRequestLogs(t *testing.T) {
+func TestLaunchCheckWorksWithoutPermissionToReadRequestLogs(t *testing.T) {
 	t.Parallel()
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.TokenReadsContent = false })
-	s, d := prepareReadinessCheckFixture(newShell(t, f.URL), f, productionReadyTeamsManifest)
-	status, found, _ := s.runReadinessCheck("--team", "acme/web", "--team", "globex/shop")
+	s, d := prepareLaunchCheckFixture(newShell(t, f.URL), f, productionReadyTeamsManifest)
+	status, found, _ := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
 	records := 0
 	for _, f := range found {
 		if f.Check == "log record" && f.Result == "ok" {
@@ -265,33 +265,33 @@ func TestProductionReadinessCheckWorksWithoutPermissionToReadRequestLogs(t *test
 
 // If the prod environment has the setting "launch: required", it accepts no long-lived API key until the project
 // has passed the launch check, the readiness test run by "bulkhead doctor --launch".
-func TestLongLivedProdAPIKeysRequirePassedProductionReadinessCheck(t *testing.T) {
+func TestLongLivedProdAPIKeysRequirePassedLaunchCheck(t *testing.T) {
 	t.Parallel()
-	s, d := startReadinessCheckFixture(t, strings.Replace(productionReadyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
+	s, d := startLaunchCheckFixture(t, strings.Replace(productionReadyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
 	create := []string{"key", "create", "--tenant", "globex", "--project", "shop", "--service-account", "bot", "--env"}
 	s.mustFail(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
 	s.mustRun(append(create, "prod", "--expires-in", "10m")...)
 	d.injectedFault = "no limit"
-	if status, _, _ := s.runReadinessCheck("--team", "globex/shop"); status != cli.ExitFailure {
+	if status, _, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure {
 		t.Fatalf("exit %d", status)
 	}
 	s.mustFail(cli.ExitFailure, "requires a launch check", append(create, "prod")...)
 	d.injectedFault = ""
-	if status, found, _ := s.runReadinessCheck("--team", "globex/shop"); status != cli.ExitOK {
+	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
 	s.mustRun("apply", "-f", s.tempFile("more.yaml",
-		// A passed production readiness check stays valid when the project is changed.
+		// A passed launch check stays valid when the project is changed.
 		strings.Replace(productionReadyTeamsManifest, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
 	s.mustRun(append(create, "prod")...)
 }
 
-func TestProductionReadinessCheckRequiresANonProdEnvironmentButNoProd(t *testing.T) {
+func TestLaunchCheckRequiresANonProdEnvironmentButNoProd(t *testing.T) {
 	t.Parallel()
 	const prod = "    prod: {limits: {daily: {cost: \"10.00\"}}}\n"
 	const sandbox = "    sandbox: {limits: {daily: {cost: \"1.00\"}}}\n"
-	s, d := startReadinessCheckFixture(t, strings.Replace(productionReadyTeamsManifest, prod, "", 1))
-	status, found, _ := s.runReadinessCheck("--team", "globex/shop")
+	s, d := startLaunchCheckFixture(t, strings.Replace(productionReadyTeamsManifest, prod, "", 1))
+	status, found, _ := s.runLaunchCheck("--team", "globex/shop")
 	served := 0
 	for _, f := range found {
 		if f.Check == "request" && f.Env == "sandbox" && f.Result == "ok" {
@@ -302,14 +302,14 @@ func TestProductionReadinessCheckRequiresANonProdEnvironmentButNoProd(t *testing
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	d.expectCleanedUp(2)
-	s, _ = startReadinessCheckFixture(t, strings.Replace(productionReadyTeamsManifest, sandbox, "", 1))
-	if status, found, _ := s.runReadinessCheck("--team", "globex/shop"); status != cli.ExitFailure ||
+	s, _ = startLaunchCheckFixture(t, strings.Replace(productionReadyTeamsManifest, sandbox, "", 1))
+	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure ||
 		!strings.Contains(found[0].Why, "neither test nor sandbox") {
 		t.Errorf("only prod: exit %d: %+v", status, found)
 	}
 }
 
-// expectCleanedUp checks that the production readiness check left no temporary service accounts, and that exactly n
+// expectCleanedUp checks that the launch check left no temporary service accounts, and that exactly n
 // keys are active.
 func (d *fakeGateway) expectCleanedUp(n int) {
 	d.t.Helper()
@@ -330,9 +330,9 @@ func (d *fakeGateway) expectCleanedUp(n int) {
 	}
 }
 
-// Each case has one fault in the configuration or the gateway. The production readiness check must report it and
+// Each case has one fault in the configuration or the gateway. The launch check must report it and
 // still delete its temporary objects.
-func TestProductionReadinessCheckReportsEachInjectedMisconfigurationOrGatewayBug(t *testing.T) {
+func TestLaunchCheckReportsEachInjectedMisconfigurationOrGatewayBug(t *testing.T) {
 	t.Parallel()
 	replaced := func(old, new string) string {
 		if !strings.Contains(productionReadyTeamsManifest, old) {
@@ -368,7 +368,7 @@ func TestProductionReadinessCheckReportsEachInjectedMisconfigurationOrGatewayBug
 			if desired == "" {
 				desired = productionReadyTeamsManifest
 			}
-			s, d := startReadinessCheckFixture(t, desired)
+			s, d := startLaunchCheckFixture(t, desired)
 			living := 2
 			if tt.create != nil {
 				s.mustRun(append([]string{"key", "create", "--tenant", "acme", "--project", "web"}, tt.create...)...)
@@ -379,7 +379,7 @@ func TestProductionReadinessCheckReportsEachInjectedMisconfigurationOrGatewayBug
 			if name == "shared owner" {
 				teams = append(teams, "--team", "globex/shop")
 			}
-			status, found, _ := s.runReadinessCheck(teams...)
+			status, found, _ := s.runLaunchCheck(teams...)
 			named := false
 			for _, f := range found {
 				if f.Result == "FAIL" && f.Check == tt.check && strings.Contains(f.Why, tt.why) {
@@ -394,11 +394,11 @@ func TestProductionReadinessCheckReportsEachInjectedMisconfigurationOrGatewayBug
 	}
 }
 
-func TestProductionReadinessCheckSkipsBillingVerificationIfTestRequestFails(t *testing.T) {
+func TestLaunchCheckSkipsBillingVerificationIfTestRequestFails(t *testing.T) {
 	t.Parallel()
-	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
+	s, d := startLaunchCheckFixture(t, productionReadyTeamsManifest)
 	d.injectedFault = "provider down"
-	_, found, _ := s.runReadinessCheck("--team", "acme/web")
+	_, found, _ := s.runLaunchCheck("--team", "acme/web")
 	for _, f := range found {
 		if (f.Check == "cost recorded" && f.Why != "no request was served") || (f.Check == "request" && f.Result != "FAIL") {
 			t.Errorf("%+v", f)
@@ -406,9 +406,9 @@ func TestProductionReadinessCheckSkipsBillingVerificationIfTestRequestFails(t *t
 	}
 }
 
-func TestProductionReadinessCheckSendsNoRequestsUntilUserConfirms(t *testing.T) {
+func TestLaunchCheckSendsNoRequestsUntilUserConfirms(t *testing.T) {
 	t.Parallel()
-	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
+	s, d := startLaunchCheckFixture(t, productionReadyTeamsManifest)
 	s.isTerminal = true
 	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
 		s.stdin = answer
@@ -442,18 +442,18 @@ func TestProductionReadinessCheckSendsNoRequestsUntilUserConfirms(t *testing.T) 
 	s.mustFail(cli.ExitUsage, "set BULKHEAD_URL or use --url", "doctor", "--launch", "--team", "acme/web", "--yes")
 }
 
-func TestProductionReadinessCheckReportsMissingTeamAndMissingGateway(t *testing.T) {
+func TestLaunchCheckReportsMissingTeamAndMissingGateway(t *testing.T) {
 	t.Parallel()
-	s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
-	status, found, _ := s.runReadinessCheck("--team", "acme/nothing", "--team", "ghost/web")
+	s, d := startLaunchCheckFixture(t, productionReadyTeamsManifest)
+	status, found, _ := s.runLaunchCheck("--team", "acme/nothing", "--team", "ghost/web")
 	if status != cli.ExitFailure || len(found) < 2 || len(found) > 3 || !strings.Contains(found[0].Why, "no project nothing") ||
 		!strings.Contains(found[1].Why, "no tenant ghost") {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	dead := httptest.NewServer(nil)
 	dead.Close()
-	status, found, _ = s.runReadinessCheck("--team", "acme/web", "--url", dead.URL)
-	if status != cli.ExitFailure || !slices.ContainsFunc(found, func(f readinessFinding) bool {
+	status, found, _ = s.runLaunchCheck("--team", "acme/web", "--url", dead.URL)
+	if status != cli.ExitFailure || !slices.ContainsFunc(found, func(f launchCheckFinding) bool {
 		return f.Check == "request" && f.Result == "FAIL" && strings.Contains(f.Why, "connection refused")
 	}) {
 		t.Errorf("exit %d: %+v", status, found)
@@ -461,11 +461,11 @@ func TestProductionReadinessCheckReportsMissingTeamAndMissingGateway(t *testing.
 	d.expectCleanedUp(2)
 }
 
-func TestInterruptedProductionReadinessCheckRemovesItsTemporaryAccountsAndKeys(t *testing.T) {
+func TestInterruptedLaunchCheckRemovesItsTemporaryAccountsAndKeys(t *testing.T) {
 	t.Parallel()
 	for at := 1; at <= 8; at += 2 {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			s, d := startReadinessCheckFixture(t, productionReadyTeamsManifest)
+			s, d := startLaunchCheckFixture(t, productionReadyTeamsManifest)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			n := 0

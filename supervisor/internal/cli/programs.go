@@ -71,14 +71,14 @@ func (a *app) devCommand() *cobra.Command {
 
 func (a *app) doctorCommand() *cobra.Command {
 	var path string
-	var launch readinessCheckOptions
+	var launch launchCheckOptions
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check which sandbox layers work on this machine or, with --launch, whether teams are ready for production",
 		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if launch.enabled {
-				return a.runReadinessCheck(cmd, launch)
+				return a.runLaunchCheck(cmd, launch)
 			}
 			out, err := a.outputFormat(output.FormatTable, output.FormatJSON)
 			if err != nil {

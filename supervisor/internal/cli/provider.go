@@ -42,7 +42,7 @@ func (a *app) providerCommand() *cobra.Command {
 				return err
 			}
 			a.auditReason = cmp.Or(a.auditReason, "provider test")
-			checker, err := a.newReadinessChecker(cmd.Context(), url, model)
+			checker, err := a.newLaunchChecker(cmd.Context(), url, model)
 			if err != nil {
 				return err
 			}

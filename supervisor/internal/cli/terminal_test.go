@@ -54,7 +54,7 @@ func TestUsageReportOmitsColumnsThatAreZeroInEveryRow(t *testing.T) {
 
 func TestProviderTestCommandShowsProgress(t *testing.T) {
 	t.Parallel()
-	s, _ := startReadinessCheckFixture(t, productionReadyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
+	s, _ := startLaunchCheckFixture(t, productionReadyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
 	for _, s.isTerminal = range []bool{true, false} {
 		if _, out, errs := s.run("provider", "test", "tried", "--tenant", "acme", "--model",
 			"echo"); strings.Contains(errs, "] connection") != s.isTerminal {

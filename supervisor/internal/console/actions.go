@@ -48,7 +48,7 @@ var formActions = []formAction{
 	{Name: "undrain-node", Title: "Stop draining", Parent: "cluster", run: undrainNode},
 	{
 		Name: "run-launch", Title: "Run the launch check", Parent: "launch", ConfirmField: "id",
-		run: runReadinessCheck, resultTemplate: "findings",
+		run: runLaunchCheck, resultTemplate: "findings",
 	},
 	{
 		Name: "verify-audit", Title: "Verify the audit log", Parent: "audit", ReadOnly: true,

@@ -83,7 +83,7 @@ func verifyAuditLog(p *pageContext) (any, error) {
 	return lines, err
 }
 
-func runReadinessCheck(p *pageContext) (any, error) {
+func runLaunchCheck(p *pageContext) (any, error) {
 	project := p.Param("id")
 	if p.Tenant == "" || !bulkhead.ValidName(project) {
 		return nil, userError(http.StatusBadRequest, "Select a tenant and one of its projects.")
