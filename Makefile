@@ -146,7 +146,7 @@ exact: build ## Send 1,000 parallel requests against limits and count how many p
 
 .PHONY: reconcile
 reconcile: require-go ## Compare the ledger with a failing provider's own billing (BILLED: requests, default 100000)
-	$(GO_TEST) ./worker/internal/call -run 'TestLedgerMatchesProviderInvoices$$' -count 1 -v -timeout 60m -billing.requests $(or $(BILLED),100000)
+	$(GO_TEST) ./worker/internal/call -run 'TestRecordedUsageAndCostMatchWhatProvidersCharged$$' -count 1 -v -timeout 60m -billing.requests $(or $(BILLED),100000)
 
 .PHONY: chaos
 chaos: build ## Kill processes (KILLS=1000), cut power (CUTS=20) and disturb a cluster (FAULTS=300, SEED)

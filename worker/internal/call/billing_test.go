@@ -24,7 +24,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-var billingRequestCountFlag = flag.Int("billing.requests", 3000, "number of requests in TestLedgerMatchesProviderInvoices without -short")
+var billingRequestCountFlag = flag.Int("billing.requests", 3000,
+	"number of requests in TestRecordedUsageAndCostMatchWhatProvidersCharged without -short")
 
 // usageClassByProviderMeter maps each kind of token that the fake provider bills to the class under which the usage
 // ledger records it.

@@ -146,7 +146,8 @@ var copyBuffers = sync.Pool{New: func() any { return new(copyBuffer) }}
 
 // copyBody passes body to write until it ends or write fails. transferErr is the error that ended
 // the body early, and writeErr is the error from write. At most one of them is set.
-func copyBody(ctx context.Context, body io.Reader, w *upstreamWatchdog, write func(context.Context, []byte) error) (transferErr, writeErr error) {
+func copyBody(ctx context.Context, body io.Reader, w *upstreamWatchdog,
+	write func(context.Context, []byte) error) (transferErr, writeErr error) {
 	buf := copyBuffers.Get().(*copyBuffer)
 	defer copyBuffers.Put(buf)
 	for {

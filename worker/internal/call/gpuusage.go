@@ -43,8 +43,8 @@ type hostedModelUsage struct {
 // hostedModelRequest is a request that is running on a hosted model.
 type hostedModelRequest struct {
 	payer limits.Scope
-	// gpuTimeAccountedUntil is the modelUsage.virtualClock value up to which this request's time has been added to
-	// its payer.
+	// gpuTimeAccountedUntil is the hostedModelUsage.virtualClock value up to which this request's time
+	// has been added to its payer.
 	gpuTimeAccountedUntil time.Duration
 }
 
@@ -80,7 +80,10 @@ func (g *gpuUsage) modelUsageLocked(name string) *hostedModelUsage {
 		g.usageByProvider = map[string]*hostedModelUsage{}
 	}
 	if g.usageByProvider[name] == nil {
-		g.usageByProvider[name] = &hostedModelUsage{running: map[*hostedModelRequest]bool{}, unchargedTimeByPayer: map[limits.Scope]time.Duration{}}
+		g.usageByProvider[name] = &hostedModelUsage{
+			running:              map[*hostedModelRequest]bool{},
+			unchargedTimeByPayer: map[limits.Scope]time.Duration{},
+		}
 	}
 	return g.usageByProvider[name]
 }

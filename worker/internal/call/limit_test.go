@@ -169,8 +169,7 @@ func TestLimitErrorNamesTheLimitItsOwnerRemainingAmountAndResetTime(t *testing.T
 	} {
 		for whose, put := range limitSettersByLevel {
 			if testing.Short() && whose != "tenant acme" && what != "requests per day" {
-				// It suffices to test every kind of limit at one level (such as the tenant), and one kind at every
-				// level.
+				// With -short, test every kind of limit only for the tenant, and one kind at every level.
 				continue
 			}
 			f := newFixture(t, fixtureOptions{main: providerReplying(200, chatCompletionJSON(validUsageJSON)), editTenant: func(cfg *control.TenantConfig) { put(cfg, tc.limits) }})

@@ -39,7 +39,11 @@ func resolveStoredResponse(req *request) error {
 		return errResponseNotFound(param)
 	}
 	upstreamID := rawjson.Quote(response.upstreamID)
-	req.storedResponseRef = storedResponseReference{response: response, bodyFieldName: param, ids: responseIDMappings{{upstreamID, rawjson.Quote(id)}}}
+	req.storedResponseRef = storedResponseReference{
+		response:      response,
+		bodyFieldName: param,
+		ids:           responseIDMappings{{upstreamID, rawjson.Quote(id)}},
+	}
 	if req.in.Endpoint.HasID() {
 		req.body.summary.Model = response.model
 		return nil

@@ -185,7 +185,8 @@ func (b *bucket) evaluateTokens(eval *limitEvaluation, clock int64) {
 		if target := limits.tokensPerMinute - eval.request.InputTokens - eval.request.MinOutput; target >= 0 {
 			retryAfter = b.minuteWindow.timeUntilTokensDropTo(clock, target)
 		}
-		eval.capOutputTokens(b, tokensPerMinute, b.minuteWindow.tokens, limits.tokensPerMinute, retryAfter, b.minuteWindow.timeUntilNextExpiry(clock))
+		eval.capOutputTokens(b, tokensPerMinute, b.minuteWindow.tokens, limits.tokensPerMinute, retryAfter,
+			b.minuteWindow.timeUntilNextExpiry(clock))
 	}
 	if limits.day.tokens != unlimited {
 		eval.capOutputTokens(b, dailyTokens, b.day.tokens, limits.day.tokens, 0, eval.cal.untilNextDay())

@@ -126,7 +126,8 @@ func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 }
 
 func appendBucketReservation(b []byte, s *bucketReservation) []byte {
-	for _, v := range [...]int64{s.day.dayOrMonthNumber, s.month.dayOrMonthNumber, s.initialMinuteSlotIndex, s.extensionMinuteSlotIndex, s.tokensAddedDuringStream, s.burstPeriodStartNanos} {
+	for _, v := range [...]int64{s.day.dayOrMonthNumber, s.month.dayOrMonthNumber, s.initialMinuteSlotIndex,
+		s.extensionMinuteSlotIndex, s.tokensAddedDuringStream, s.burstPeriodStartNanos} {
 		b = binary.AppendVarint(b, v)
 	}
 	return b
@@ -301,7 +302,12 @@ func (d *snapshotDecoder) reservation(l *Limiter) {
 // nil if the bucket no longer exists.
 func (d *snapshotDecoder) bucketReservation(r *Reservation, b *bucket) {
 	day, month := d.varint(), d.varint()
-	s := bucketReservation{initialMinuteSlotIndex: d.varint(), extensionMinuteSlotIndex: d.varint(), tokensAddedDuringStream: d.nonNegative(), burstPeriodStartNanos: d.varint()}
+	s := bucketReservation{
+		initialMinuteSlotIndex:   d.varint(),
+		extensionMinuteSlotIndex: d.varint(),
+		tokensAddedDuringStream:  d.nonNegative(),
+		burstPeriodStartNanos:    d.varint(),
+	}
 	if d.err != nil || s.tokensAddedDuringStream > r.tokens {
 		d.fail()
 		return

@@ -44,7 +44,8 @@ func (b *bucket) forEachStatus(clock int64, cal *calendar, yield func(Status)) {
 	limits, empty := &b.limits, b.minuteWindow.timeUntilEmpty(clock)
 	add(requestsPerMinute, limits.requestsPerMinute, b.minuteWindow.requests, 0, empty)
 	if limits.hasBurst() {
-		add(burst, limits.burst+1, limits.burst+1-b.burstLimiter.remaining(clock, limits), 0, time.Duration(max(0, b.burstLimiter.nextArrivalNanos-clock)))
+		add(burst, limits.burst+1, limits.burst+1-b.burstLimiter.remaining(clock, limits), 0,
+			time.Duration(max(0, b.burstLimiter.nextArrivalNanos-clock)))
 	}
 	add(tokensPerMinute, limits.tokensPerMinute, b.minuteWindow.tokens.used.int64(), b.minuteWindow.tokens.reserved.int64(), empty)
 	add(concurrency, limits.concurrency, 0, b.inFlight, 0)

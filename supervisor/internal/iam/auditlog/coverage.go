@@ -294,7 +294,7 @@ var complianceControls = []Control{
 		Requirement: "machine-readable marking of generated content",
 		Implementation: "a Policy's labels add the header x-bulkhead-ai-generated; the signed receipt has the " +
 			"model, time and instructions version",
-		Tests: []string{"TestInstructionsPrecedeClientMessagesAndAreRecorded"},
+		Tests: []string{"TestConfiguredSystemPromptsPrecedeClientMessagesAndAreNamedInUsageRecord"},
 	},
 	{
 		Standard:       standardAIContentLabeling,
@@ -309,7 +309,7 @@ var complianceControls = []Control{
 		Requirement:    "explicit and implicit labels",
 		Implementation: "see 50(4) and 50(2); files that models generate are not labeled",
 		Tests: []string{
-			"TestInstructionsPrecedeClientMessagesAndAreRecorded",
+			"TestConfiguredSystemPromptsPrecedeClientMessagesAndAreNamedInUsageRecord",
 			"TestAIGeneratedNoticeIsAppendedOnceToProseButNotToJSONOrToolCalls",
 		},
 	},
