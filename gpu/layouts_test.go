@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// reservedPlacement is one possible position of a MIG instance on a GPU with seven compute slices. The tests use
-// slots as an independent model of the hardware.
-type reservedPlacement struct {
+// migPosition is one possible position of a MIG instance on a GPU with seven compute slices. The tests use
+// these positions as an independent model of the hardware.
+type migPosition struct {
 	profile    string
 	id         int
 	start      int
@@ -20,7 +20,7 @@ type reservedPlacement struct {
 
 // handWrittenMIGPositions lists MIG instance positions by hand, so that it shares no arithmetic with the code under
 // test.
-var handWrittenMIGPositions = [...]reservedPlacement{
+var handWrittenMIGPositions = [...]migPosition{
 	{"1g.18gb", 0, 0, 0b0000_0001}, {"1g.18gb", 0, 1, 0b0000_0010}, {"1g.18gb", 0, 2, 0b0000_0100}, {"1g.18gb", 0, 3, 0b0000_1000},
 	{"1g.18gb", 0, 4, 0b0001_0000}, {"1g.18gb", 0, 5, 0b0010_0000}, {"1g.18gb", 0, 6, 0b0100_0000},
 	{"1g.35gb", 9, 0, 0b0000_0011}, {"1g.35gb", 9, 2, 0b0000_1100}, {"1g.35gb", 9, 4, 0b0011_0000}, {"1g.35gb", 9, 6, 0b1100_0000},
@@ -54,7 +54,7 @@ func allMIGLayouts() (all []migLayout) {
 
 type migLayout struct {
 	memoryMask uint8
-	slots      []reservedPlacement
+	slots      []migPosition
 }
 
 // countFreeMIGPositions returns how many of the possible MIG instance positions do not overlap the occupied GPU
@@ -80,7 +80,7 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 			t.Fatal(err)
 		}
 		device := inv.GPUs[0]
-		place := func(s reservedPlacement) gpu.SlicePlacement {
+		place := func(s migPosition) gpu.SlicePlacement {
 			i := slices.IndexFunc(device.Profiles, func(p gpu.Profile) bool { return p.Name == s.profile })
 			return gpu.SlicePlacement{GPU: device.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: device.Profiles[i].Size}
 		}
@@ -122,7 +122,7 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 			if !ok {
 				continue
 			}
-			i := slices.IndexFunc(handWrittenMIGPositions[:], func(s reservedPlacement) bool { return s.id == got.ID && s.start == got.Start })
+			i := slices.IndexFunc(handWrittenMIGPositions[:], func(s migPosition) bool { return s.id == got.ID && s.start == got.Start })
 			if lost := countFreeMIGPositions(l.memoryMask) - countFreeMIGPositions(l.memoryMask|handWrittenMIGPositions[i].memoryMask); lost != leastBlocked[s.profile] {
 				t.Errorf("beside %v: %s at %d makes %d places impossible; another one only %d", l.slots, s.profile, got.Start, lost, leastBlocked[s.profile])
 			}
