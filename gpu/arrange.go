@@ -119,7 +119,7 @@ func (s *placementSearch) possibleChangesOnGPU(c gpuState) []*partialPlan {
 		all.add(&w)
 		for i, sp := range rest {
 			next, want := w.withUnplacedSlicesAdded(sp.kindIndex, -1), &s.sliceKinds[sp.kindIndex]
-			if next.totalMoves+countPlacementsReservedForMovingSlices(next.unplacedSliceCountByKind, s.requestedSliceCountByKind) <= s.maxSliceMoves &&
+			if next.totalMoves+countPlacementsForMoves(next.unplacedSliceCountByKind, s.requestedSliceCountByKind) <= s.maxSliceMoves &&
 				c.fits(want, &sp.placement) {
 				next.newPlacements = append(slices.Clip(w.newPlacements), sp)
 				fill(c.withAllocation(want.allocationAt(sp.placement)), rest[i+1:], next)
@@ -158,9 +158,9 @@ func (w partialPlan) withUnplacedSlicesAdded(kind, more int) partialPlan {
 	return w
 }
 
-// countPlacementsReservedForMovingSlices returns how many more GPU positions a plan has reserved than there are requested slices.
+// countPlacementsForMoves returns how many more GPU positions a plan has reserved than there are requested slices.
 // Each extra position is meant for an existing slice that must move there from another GPU.
-func countPlacementsReservedForMovingSlices(open, wants []int) (n int) {
+func countPlacementsForMoves(open, wants []int) (n int) {
 	for k := range open {
 		n += max(0, -open[k]-wants[k])
 	}
@@ -178,7 +178,7 @@ func (s *placementSearch) extendPlans(plans, steps []*partialPlan) []*partialPla
 			for k, n := range st.unplacedSliceCountByKind {
 				open[k] += n
 			}
-			if moves := w.totalMoves + st.totalMoves; moves+countPlacementsReservedForMovingSlices(open, none) <= s.maxSliceMoves {
+			if moves := w.totalMoves + st.totalMoves; moves+countPlacementsForMoves(open, none) <= s.maxSliceMoves {
 				next.add(&partialPlan{
 					unplacedSliceCountByKind: open,
 					slicesMovedAway:          st.slicesMovedAway,

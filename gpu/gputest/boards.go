@@ -16,28 +16,46 @@ type profileLayout struct {
 	name                       string // start of the profile's name, before the memory size
 	nameSuffix                 string
 	memorySizeIndex            int // index into the GPU model's list of profile memory sizes
-	allowedStartMemorySlices   []int
+	validStarts                []int
 	memorySlices, maxInstances int
 }
 
 // sevenSliceProfiles lists the profiles of GPUs with seven compute slices, and fourSliceProfiles those of the A30.
 var sevenSliceProfiles = []profileLayout{
-	{id: 0, name: "1g.", memorySizeIndex: 0, computeSlices: 1, allowedStartMemorySlices: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 7},
-	{id: 1, name: "2g.", memorySizeIndex: 1, computeSlices: 2, allowedStartMemorySlices: []int{0, 2, 4}, memorySlices: 2, maxInstances: 3},
-	{id: 2, name: "3g.", memorySizeIndex: 2, computeSlices: 3, allowedStartMemorySlices: []int{0, 4}, memorySlices: 4, maxInstances: 2},
-	{id: 3, name: "4g.", memorySizeIndex: 2, computeSlices: 4, allowedStartMemorySlices: []int{0}, memorySlices: 4, maxInstances: 1},
-	{id: 4, name: "7g.", memorySizeIndex: 3, computeSlices: 7, allowedStartMemorySlices: []int{0}, memorySlices: 8, maxInstances: 1},
+	{id: 0, name: "1g.", memorySizeIndex: 0, computeSlices: 1, validStarts: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 7},
+	{id: 1, name: "2g.", memorySizeIndex: 1, computeSlices: 2, validStarts: []int{0, 2, 4}, memorySlices: 2, maxInstances: 3},
+	{id: 2, name: "3g.", memorySizeIndex: 2, computeSlices: 3, validStarts: []int{0, 4}, memorySlices: 4, maxInstances: 2},
+	{id: 3, name: "4g.", memorySizeIndex: 2, computeSlices: 4, validStarts: []int{0}, memorySlices: 4, maxInstances: 1},
+	{id: 4, name: "7g.", memorySizeIndex: 3, computeSlices: 7, validStarts: []int{0}, memorySlices: 8, maxInstances: 1},
 	{id: 7, name: "1g.", nameSuffix: "+me", memorySizeIndex: 0, computeSlices: 1,
-		allowedStartMemorySlices: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 1},
-	{id: 9, name: "1g.", memorySizeIndex: 1, computeSlices: 1, allowedStartMemorySlices: []int{0, 2, 4, 6}, memorySlices: 2, maxInstances: 4},
+		validStarts: []int{0, 1, 2, 3, 4, 5, 6}, memorySlices: 1, maxInstances: 1},
+	{id: 9, name: "1g.", memorySizeIndex: 1, computeSlices: 1, validStarts: []int{0, 2, 4, 6}, memorySlices: 2, maxInstances: 4},
 }
 
 var fourSliceProfiles = []profileLayout{
-	{id: 0, name: "1g.", memorySizeIndex: 0, computeSlices: 1, allowedStartMemorySlices: []int{0, 1, 2, 3}, memorySlices: 1, maxInstances: 4},
-	{id: 1, name: "2g.", memorySizeIndex: 1, computeSlices: 2, allowedStartMemorySlices: []int{0, 2}, memorySlices: 2, maxInstances: 2},
-	{id: 3, name: "4g.", memorySizeIndex: 2, computeSlices: 4, allowedStartMemorySlices: []int{0}, memorySlices: 4, maxInstances: 1},
-	{id: 7, name: "1g.", nameSuffix: "+me", memorySizeIndex: 0, computeSlices: 1, allowedStartMemorySlices: []int{0, 1, 2, 3}, memorySlices: 1, maxInstances: 1},
-	{id: 8, name: "2g.", nameSuffix: "+me", memorySizeIndex: 1, computeSlices: 2, allowedStartMemorySlices: []int{0, 2}, memorySlices: 2, maxInstances: 1},
+	{id: 0, name: "1g.", memorySizeIndex: 0, computeSlices: 1, validStarts: []int{0, 1, 2, 3}, memorySlices: 1, maxInstances: 4},
+	{id: 1, name: "2g.", memorySizeIndex: 1, computeSlices: 2, validStarts: []int{0, 2}, memorySlices: 2, maxInstances: 2},
+	{id: 3, name: "4g.", memorySizeIndex: 2, computeSlices: 4, validStarts: []int{0}, memorySlices: 4, maxInstances: 1},
+	{
+		id:              7,
+		name:            "1g.",
+		nameSuffix:      "+me",
+		memorySizeIndex: 0,
+		computeSlices:   1,
+		validStarts:     []int{0, 1, 2, 3},
+		memorySlices:    1,
+		maxInstances:    1,
+	},
+	{
+		id:              8,
+		name:            "2g.",
+		nameSuffix:      "+me",
+		memorySizeIndex: 1,
+		computeSlices:   2,
+		validStarts:     []int{0, 2},
+		memorySlices:    2,
+		maxInstances:    1,
+	},
 }
 
 // gpuModels lists the GPU models that a Sim supports. Memory sizes are in GiB as the driver reports them;
@@ -83,7 +101,7 @@ func Devices(node string, models ...string) (gpus []gpu.Device) {
 		for _, s := range b.shapes {
 			p := gpu.Profile{
 				ID: s.id, Name: s.name + b.sizes[s.memorySizeIndex] + s.nameSuffix, Compute: s.computeSlices,
-				MemoryBytes: int64(b.gib[s.memorySizeIndex] * (1 << 30)), Starts: s.allowedStartMemorySlices, Size: s.memorySlices, Max: s.maxInstances,
+				MemoryBytes: int64(b.gib[s.memorySizeIndex] * (1 << 30)), Starts: s.validStarts, Size: s.memorySlices, Max: s.maxInstances,
 			}
 			c.Profiles = append(c.Profiles, p)
 			c.Compute, c.Memory = max(c.Compute, p.Compute), max(c.Memory, p.Size)

@@ -142,7 +142,12 @@ func buildBlocks(parts []translate.Part) (out []jsonObject, err error) {
 				continue
 			}
 		case translate.ToolCall:
-			b = jsonObject{"type": "tool_use", "id": escapeToolNameOrID(p.ID), "name": escapeToolNameOrID(p.Name), "input": json.RawMessage(p.Arguments)}
+			b = jsonObject{
+				"type":  "tool_use",
+				"id":    escapeToolNameOrID(p.ID),
+				"name":  escapeToolNameOrID(p.Name),
+				"input": json.RawMessage(p.Arguments),
+			}
 		case translate.ToolResult:
 			content, err := buildBlocks(p.Parts)
 			if err != nil {

@@ -139,7 +139,8 @@ func (a *Adapter) ensureProcess(ctx context.Context) (*process, error) {
 		return a.proc, nil
 	}
 	if !a.allowProcessStart(time.Now()) {
-		return nil, a.pluginError(bulkhead.CodeAdapterFailed, fmt.Errorf("%d starts within %v", maxProcessStartsPerWindow, restartLimitWindow))
+		return nil, a.pluginError(bulkhead.CodeAdapterFailed,
+			fmt.Errorf("%d starts within %v", maxProcessStartsPerWindow, restartLimitWindow))
 	}
 	p, info, err := a.startProcess()
 	if err != nil {

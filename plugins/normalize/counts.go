@@ -304,7 +304,8 @@ func (c *usageCounts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, v
 	cacheWrites := max(c.byKind[cacheWriteIncludedInPrompt], c.byKind[cacheWriteExcludedFromPrompt],
 		c.byKind[cacheWriteWithOneHourTTL]+c.byKind[cacheWriteWithFiveMinuteTTL])
 	if endpoint == bulkhead.Embeddings {
-		return toDisjointTokenCounts(max(c.byKind[promptTokenCount], c.byKind[uncachedPromptTokenCount], c.byKind[totalTokenCount]), cacheReads,
+		return toDisjointTokenCounts(max(c.byKind[promptTokenCount], c.byKind[uncachedPromptTokenCount],
+			c.byKind[totalTokenCount]), cacheReads,
 			cacheWrites, 0, 0), !c.hasInvalidField
 	}
 

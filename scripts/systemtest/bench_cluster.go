@@ -34,7 +34,8 @@ func (b *bench) measureCluster() error {
 
 	cb := &clusterBench{bench: b, cluster: c, keysByTenant: map[string]string{}}
 	for _, step := range []func() error{
-		cb.setUp, cb.measureDrainsAndLeadershipTransfers, cb.measureFailovers, cb.createPinnedTenants, cb.measureForwarding, cb.measureReplication,
+		cb.setUp, cb.measureDrainsAndLeadershipTransfers, cb.measureFailovers, cb.createPinnedTenants, cb.measureForwarding,
+		cb.measureReplication,
 	} {
 		if err := step(); err != nil {
 			return err
@@ -98,8 +99,10 @@ func (b *clusterBench) printComparison(title string, names []string, targets []l
 		title, "conns", "req/s", "p50 ms", "p99 ms", "CPU us", "req/s", "p50", "p99", "CPU")
 
 	for _, connections := range []string{"1", "32"} {
-		results, err := b.measureTargetsAlternately(targets, valueForFullOrShortRun(b.bench, 3, 1), valueForFullOrShortRun(b.bench, "2s", "300ms"),
-			"-c", connections, "-d", valueForFullOrShortRun(b.bench, "6s", "1s"), "-drain", valueForFullOrShortRun(b.bench, "1500ms", "300ms"),
+		results, err := b.measureTargetsAlternately(targets, valueForFullOrShortRun(b.bench, 3, 1),
+			valueForFullOrShortRun(b.bench, "2s", "300ms"),
+			"-c", connections, "-d", valueForFullOrShortRun(b.bench, "6s", "1s"), "-drain",
+			valueForFullOrShortRun(b.bench, "1500ms", "300ms"),
 			"-max-tokens", "256")
 		if err != nil {
 			return fmt.Errorf("%s: %w", title, err)

@@ -49,7 +49,8 @@ func (b *bench) measureCPUCost() error {
 
 	for _, w := range valueForFullOrShortRun(b, slices.Concat(closedLoopWorkloads, productionLikeWorkloads), closedLoopWorkloads) {
 		flags := slices.Concat(w.flags, []string{"-d", valueForFullOrShortRun(b, "6s", "2s")})
-		results, err := b.measureTargetsAlternately([]loadTarget{b.proxy, b.node.loadTargetWithCPUMeasurement(key)}, cpuCostRounds, "2s", flags...)
+		results, err := b.measureTargetsAlternately([]loadTarget{b.proxy, b.node.loadTargetWithCPUMeasurement(key)},
+			cpuCostRounds, "2s", flags...)
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}

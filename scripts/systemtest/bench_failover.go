@@ -339,7 +339,9 @@ func (b *clusterBench) measureLeadershipTransfers() error {
 	for _, transfer := range transfers {
 		during = append(during, summarizeRequestsInPeriod(writes, transfer.from, transfer.to))
 	}
-	printPlannedOperation("leadership: an admin write", []periodRequestSummary{summarizeRequestsInPeriod(writes, time.Time{}, transfers[0].from)}, during)
+	printPlannedOperation("leadership: an admin write", []periodRequestSummary{
+		summarizeRequestsInPeriod(writes, time.Time{}, transfers[0].from),
+	}, during)
 	return nil
 }
 

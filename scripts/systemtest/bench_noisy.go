@@ -105,7 +105,14 @@ func (b *bench) createNeighborTenants() (attacker, victim loadTarget, err error)
 	if err := b.addOpenAIPlugin(cli); err != nil {
 		return loadTarget{}, loadTarget{}, err
 	}
-	provider := testbed.Provider{Tenant: "noisy", Name: "plugin", URL: b.providerURL, ExtraSpec: providerPluginYAML, Route: "plugin", Model: "mock"}
+	provider := testbed.Provider{
+		Tenant:    "noisy",
+		Name:      "plugin",
+		URL:       b.providerURL,
+		ExtraSpec: providerPluginYAML,
+		Route:     "plugin",
+		Model:     "mock",
+	}
 	return b.node.chatTarget(attackerKey), b.node.chatTarget(victimKey), cli.Apply(provider.Manifests())
 }
 

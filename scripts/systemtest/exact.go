@@ -258,7 +258,8 @@ func (c limitCase) check(x burstCounts, requests int64) error {
 		report("the provider charged %d requests, but the limit allows %d", x.providerCalls, c.allowedRequests)
 	}
 	limit := c.allowedRequests * burstTokensPerRequest
-	if unused := limit - x.loggedTokens; unused < 0 || unused >= burstTokensPerRequest+x.interruptedRequests*maxTokensCountedPerAbortedRequest {
+	if unused := limit - x.loggedTokens; unused < 0 ||
+		unused >= burstTokensPerRequest+x.interruptedRequests*maxTokensCountedPerAbortedRequest {
 		report("%d of %d tokens are logged, with %d interrupted requests", x.loggedTokens, limit, x.interruptedRequests)
 	}
 	allAgree := x.clientOK == c.allowedRequests && x.clientRejected == requests-c.allowedRequests &&
