@@ -134,7 +134,8 @@ var errorPatterns = [...]errorPattern{
 }
 
 // openAIInvalidRequestCodePattern matches the error codes of OpenAI's API that describe an invalid request.
-const openAIInvalidRequestCodePattern = `(?:invalid|unsupported|missing_required|unknown)_(?:value|type|parameter|json_schema|function_parameters|prompt)|` +
+const openAIInvalidRequestCodePattern = `(?:invalid|unsupported|missing_required|unknown)_` +
+	`(?:value|type|parameter|json_schema|function_parameters|prompt)|` +
 	`(?:string|array|integer|decimal)_(?:above|below)_(?:max|min)_(?:length|value)|` +
 	`invalid_(?:base64_)?image(?:_url|_format|_mode)?|` +
 	`image_(?:too_large|too_small|parse_error|file_too_large|file_not_found|content_policy_violation)|` +

@@ -25,7 +25,8 @@ var chatTemplates = apiTemplates{
 	stopEvents:  chatChunk("", `"$reason"`),
 	usageEvent:  "data: " + chatCompletionJSONPrefix + `.chunk","choices":[],"usage":$usage}` + "\n\n",
 	finalEvents: "data: [DONE]\n\n",
-	responseBody: chatCompletionJSONPrefix + `","choices":[{"index":0,"message":{"role":"assistant","content":$content,"refusal":null$optionalFields},` +
+	responseBody: chatCompletionJSONPrefix + `","choices":[{"index":0,` +
+		`"message":{"role":"assistant","content":$content,"refusal":null$optionalFields},` +
 		`"logprobs":null,"finish_reason":"$reason"}],"usage":$usage}`,
 	usageFormat: `{"prompt_tokens":%[1]d,"completion_tokens":%[5]d,"total_tokens":%[7]d,` +
 		`"prompt_tokens_details":{"cached_tokens":%[3]d,"cache_write_tokens":%[4]d},` +
