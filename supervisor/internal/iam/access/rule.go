@@ -35,7 +35,7 @@ type Rule struct {
 	// RequiresReason makes every caller give a reason for the audit log.
 	RequiresReason bool
 	// Unaudited marks an operation that must work while the audit log is unavailable. A call of it is recorded in
-	// the audit log only if the client asks for that.
+	// the audit log only if the client asks for that and the operation requires a role.
 	Unaudited bool
 }
 

@@ -95,8 +95,8 @@ func (logs snapshot) isArchiveDue() bool {
 	return pending >= recordsPerArchive
 }
 
-// firstRecordIndexOfNextArchive returns the index of the first audit record that belongs in the next archive file. It returns
-// false if the previous file must be replicated first.
+// firstRecordIndexOfNextArchive returns the index of the first audit record that belongs in the next archive file.
+// It returns false if the previous file must be replicated first.
 func (s *Store) firstRecordIndexOfNextArchive(ctx context.Context, view *state.View) (first uint64, ok bool) {
 	archives := view.AuditArchives()
 	if len(archives) == 0 {

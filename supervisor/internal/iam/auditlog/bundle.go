@@ -249,7 +249,8 @@ func (b *bundleReader) addRecord(line []byte) error {
 	return nil
 }
 
-// checkRecordCountsAgree checks that the header, the end marker and the newest checkpoint agree with the number of records.
+// checkRecordCountsAgree checks that the header, the end marker and the newest checkpoint agree with the number of
+// records.
 func (b *bundleReader) checkRecordCountsAgree(endMarker uint64) error {
 	if err := b.hashChainVerifier.Finish(); err != nil {
 		return err

@@ -14,13 +14,13 @@ const (
 	integrityCheckInterval = 24 * time.Hour
 
 	// After an integrity check of the audit logs has failed or found damage, the next check follows after
-	// minIntegrityRecheckDelay plus recheckDelayToCheckDurationRatio times the duration of the last one. This limits rechecking
-	// to about 5% of the time.
+	// minIntegrityRecheckDelay plus recheckDelayToCheckDurationRatio times the duration of the last one. This
+	// limits rechecking to about 5% of the time.
 	minIntegrityRecheckDelay         = 5 * time.Second
 	recheckDelayToCheckDurationRatio = 20
 
-	// missingFileStartupGracePeriod is how long after the node starts a missing archive file is not yet reported as damage,
-	// because it may still be fetched from another node.
+	// missingFileStartupGracePeriod is how long after the node starts a missing archive file is not yet reported as
+	// damage, because it may still be fetched from another node.
 	missingFileStartupGracePeriod = 10 * time.Minute
 	catchUpPollInterval           = 250 * time.Millisecond
 )
@@ -73,8 +73,8 @@ func (s *Store) canFetchMissingArchiveFiles() bool {
 	return len(s.cfg.View().Nodes()) > 1 && len(s.cfg.Files.Missing()) > 0
 }
 
-// checkLogs verifies all audit logs and records an event for each one that has become damaged or has been repaired
-// since the last report. If an event cannot be recorded, the next check tries again.
+// checkLogs verifies all audit logs and records an event for each one whose first damaged record has changed
+// since the last report, or that has been repaired. If an event cannot be recorded, the next check tries again.
 func (s *Store) checkLogs(ctx context.Context, recorder EventRecorder) error {
 	reports, err := s.verifyLogs(ctx, "")
 	if err != nil {

@@ -98,8 +98,8 @@ type search struct {
 	emittedCount int
 }
 
-// emitMatchingRecords passes the audit records in lines that match the query to s.emit, last line first. It returns true if no
-// older record can be selected.
+// emitMatchingRecords passes the audit records in lines that match the query to s.emit, last line first. It returns
+// true if no older record can be selected.
 func (s *search) emitMatchingRecords(ctx context.Context, lines [][]byte) (done bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err

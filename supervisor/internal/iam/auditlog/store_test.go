@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// newClusterWithArchivedRecords returns a cluster whose leader has archived 1,000 audit records of the tenant acme and 100 of
-// the platform in one file. The replicated state has 10 more records of acme.
+// newClusterWithArchivedRecords returns a cluster whose leader has archived 1,000 audit records of the tenant acme
+// and 100 of the platform in one file. The replicated state has 10 more records of acme.
 func newClusterWithArchivedRecords(t *testing.T) (c *fakeCluster, leader *testNode) {
 	t.Helper()
 	c = newFakeCluster(t)

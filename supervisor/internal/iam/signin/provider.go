@@ -58,8 +58,8 @@ func (p Provider) withHTTPClient(ctx context.Context) context.Context {
 	return oidc.ClientContext(ctx, p.HTTP)
 }
 
-// authorizationRequestOptions returns the parameters that both the browser flow and the device code flow add to an authorization
-// request.
+// authorizationRequestOptions returns the parameters that both the browser flow and the device code flow add to an
+// authorization request.
 func (p Provider) authorizationRequestOptions(pkceVerifier string) []oauth2.AuthCodeOption {
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(pkceVerifier)}
 	if p.Audience != "" {

@@ -110,7 +110,7 @@ func isIDOrAccessTokenType(typ string) bool {
 	return typ == "" || typ == "jwt" || typ == "at+jwt" || typ == "id+jwt"
 }
 
-// verifySignature checks a token's signature and returns the value of iss.keyGeneration for the keys that it used,
+// verifySignature checks a token's signature and returns the value of iss.keySetVersion for the keys that it used,
 // by which the cache later detects withdrawn keys. If no key verifies the token, it fetches the keys again. It does
 // so even for a known key ID, because some issuers replace a key without changing its ID.
 func (iss *issuer) verifySignature(ctx context.Context, token string, header tokenHeader) (keySetVersion uint64, err error) {

@@ -26,7 +26,8 @@ func startAuthenticator(t *testing.T, idp *fakeIssuer) *Authenticator {
 	return auth
 }
 
-// checkKeySetFetchesAtMost checks that the key set was requested at most limit times since the last call of idp.takeFetchCount.
+// checkKeySetFetchesAtMost checks that the key set was requested at most limit times since the last call of
+// idp.takeFetchCount.
 func checkKeySetFetchesAtMost(t *testing.T, idp *fakeIssuer, cause string, limit int) {
 	t.Helper()
 	if n := idp.takeFetchCount(); n > limit {

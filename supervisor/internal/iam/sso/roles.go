@@ -73,7 +73,7 @@ func (id *identity) isValid(now time.Time) bool {
 	return now.Before(id.expiresAt) && id.keySetVersion == id.issuer.keySetVersion.Load()
 }
 
-// userNameForUsageRecords returns a nonempty, printable name that identifies the user in the usage records of requests.
+// userNameForUsageRecords returns a nonempty, printable name that identifies the user in receipts.
 func (id *identity) userNameForUsageRecords() string {
 	if id.email != "" {
 		return id.email
@@ -141,9 +141,9 @@ func (a *Authenticator) tenantRole(id *identity, tenant bulkhead.TenantID) acces
 	return ""
 }
 
-// findScopeRuleAndTenant returns the first scope rule that applies to the user, and the tenant that it selects. The rule
-// determines the project, environment and account to which the user's requests are charged. It is nil if no rule
-// applies.
+// findScopeRuleAndTenant returns the first scope rule that applies to the user, and the tenant that it selects. The
+// rule determines the project, environment and account to which the user's requests are charged. It is nil if no
+// rule applies.
 func (a *Authenticator) findScopeRuleAndTenant(id *identity) (*configs.ScopeRule, bulkhead.TenantID) {
 	for i := range id.issuer.cfg.RequestScopes {
 		scope := &id.issuer.cfg.RequestScopes[i]

@@ -177,7 +177,7 @@ func TestEmailAddressInTokenIdentifiesUserOnlyIfVerifiedAndPrintable(t *testing.
 		name        string
 		claims      jsonObject
 		email       string
-		receiptName string // user name expected in usage records; empty if they must use the user's ID
+		receiptName string // user name expected in receipts; empty if they must use the user's ID
 	}{
 		{"verified", jsonObject{}, ann, ann},
 		{"verification not stated", jsonObject{"email_verified": nil}, ann, ann},

@@ -131,8 +131,9 @@ func (a *Agent) lacksTombstoneForDestroyedShare(erasure *command.Erasure) bool {
 		!hasTombstone(a.cfg.Shares, erasure.Tenant, erasure.ShareID)
 }
 
-// isResponsibleForTenantReceipts reports whether this node is responsible for sending the usage receipts in the tenant's journal to
-// the cluster's ledger. That is the case once the tenant is assigned to this node and a worker has started here.
+// isResponsibleForTenantReceipts reports whether this node is responsible for sending the receipts in the tenant's
+// journal to the cluster's ledger. That is the case once the tenant is assigned to this node and a worker has
+// started here.
 func (a *Agent) isResponsibleForTenantReceipts(view *state.View, id bulkhead.TenantID) bool {
 	t, ok := view.Tenant(id)
 	if !ok || t.Epoch == 0 {
@@ -146,7 +147,7 @@ func (a *Agent) performStep(ctx context.Context, view *state.View, erasure *comm
 	switch erasure.Step {
 	case command.StepDrain:
 		if hasTombstone(a.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
-			// The tenant's key is already destroyed, so no worker could decrypt a usage journal that was restored
+			// The tenant's key share is already destroyed, so no worker could decrypt a journal that was restored
 			// from a disk image, and there is nothing to collect.
 			return a.confirmStep(ctx, erasure)
 		}

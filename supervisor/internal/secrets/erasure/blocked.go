@@ -28,18 +28,18 @@ func (d *Driver) blockedReason(view *state.View, erasure *command.Erasure) strin
 	return ""
 }
 
-// finalUsageRecordsGracePeriod is how long an erasure still waits for the tenant's last usage receipts after the
-// operator has agreed to proceed without them. A healthy worker commits them sooner.
+// finalUsageRecordsGracePeriod is how long an erasure still waits for the tenant's last receipts, from the
+// start of StepDrain, if the operator has agreed to proceed without them. A healthy worker commits them sooner.
 const finalUsageRecordsGracePeriod = 30 * time.Second
 
 // drainBlockedReason returns why the step that stops the tenant's worker and collects its last receipts (StepDrain)
 // cannot complete, or "" if it can. Only the tenant's current node must confirm the step, because it has taken over
-// the receipt journals of all nodes that hosted the tenant before. Those nodes may still run an outdated worker,
+// the journals of all nodes that hosted the tenant before. Those nodes may still run a fenced worker,
 // which EraseFiles kills later.
 func (d *Driver) drainBlockedReason(view *state.View, erasure *command.Erasure) string {
 	t, ok := view.Tenant(erasure.Tenant)
 	if !ok || t.Epoch == 0 || hasTombstone(d.cfg.Shares, erasure.Tenant, shareIDOf(view, erasure)) {
-		return "" // the tenant has no usage receipts, or they can no longer be decrypted
+		return "" // the tenant has no receipts, or they can no longer be decrypted
 	}
 	if erasure.AcceptLoss && d.cfg.Now().Sub(time.UnixMilli(erasure.StepAt)) >= finalUsageRecordsGracePeriod {
 		return ""
@@ -67,7 +67,8 @@ func (d *Driver) retentionBlockedReason(view *state.View, erasure *command.Erasu
 	return ""
 }
 
-// missingConfirmationsReason names the cluster members that have not confirmed the current step, or returns "" if all have.
+// missingConfirmationsReason names the cluster members that have not confirmed the current step, or returns "" if
+// all have.
 func (d *Driver) missingConfirmationsReason(view *state.View, erasure *command.Erasure) string {
 	var missing []string
 	for _, node := range view.Nodes() {

@@ -106,8 +106,8 @@ func parseCertificateText(text string) (*Certificate, error) {
 	return c, nil
 }
 
-// appendZeroToListField appends a zero element to the certificate's list field with the given name and returns a pointer to
-// it. It returns nil if there is no such list.
+// appendZeroToListField appends a zero element to the certificate's list field with the given name and returns a
+// pointer to it. It returns nil if there is no such list.
 func (c *Certificate) appendZeroToListField(name string) any {
 	switch name {
 	case "step":

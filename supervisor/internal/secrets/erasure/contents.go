@@ -71,7 +71,7 @@ func formatTime(ms int64) string {
 	return fromUnixMilli(ms).Format(time.RFC3339)
 }
 
-// usageLine is a row of the usage ledger as it is written to a tenant's data export.
+// usageLine is a row of the ledger as it is written to a tenant's data export.
 type usageLine struct {
 	Project       string         `json:"project"`
 	Env           string         `json:"env"`

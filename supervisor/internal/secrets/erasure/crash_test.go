@@ -41,8 +41,8 @@ func (st *erasureScenario) start(t testing.TB) *sim {
 	return s
 }
 
-// opsBetweenInjectedFaults returns the distance between the simulated operations at which a test injects faults: 1 normally, and
-// n under -short.
+// opsBetweenInjectedFaults returns the distance between the simulated operations at which a test injects faults: 1
+// normally, and n under -short.
 func opsBetweenInjectedFaults(n int) int {
 	if testing.Short() {
 		return n

@@ -48,7 +48,7 @@ type Shares interface {
 // Tenants stops the workers and deletes the files of this node; see tenants.Manager.
 // Both methods are idempotent.
 type Tenants interface {
-	// Drain stops the tenant's worker without losing usage receipts. When it returns nil, no process of the tenant
+	// Drain stops the tenant's worker without losing receipts. When it returns nil, no process of the tenant
 	// is running on this node, and all receipts signed on this node are in the ledger. It may start a worker once
 	// to commit earlier receipts.
 	Drain(ctx context.Context, tenant bulkhead.TenantID) error

@@ -69,14 +69,14 @@ func TestErasureWaitsForTenantsNewNodeAfterFailover(t *testing.T) {
 	if p := s.currentErasure(); p.Step != command.StepShred {
 		t.Fatalf("after n2 took over: %+v", p)
 	}
-	// Node n2 has committed the usage receipts that node n1 left behind.
+	// Node n2 has committed the receipts that node n1 left behind.
 	s.nodes[0].down, s.nodes[0].hasUncommittedReceipts = false, false
 	s.runUntilErased(20)
 }
 
 func TestAcceptingLossOfUsageRecordsUnblocksErasureAndIsStatedInCertificate(t *testing.T) {
 	s := newSim(t, 3)
-	// The node has a usage journal that no worker can open.
+	// The node has a journal that no worker can open.
 	s.nodes[0].hasUndecryptableUsageJournal, s.nodes[0].hasUncommittedReceipts = true, false
 	s.beginErasure()
 	s.runReconcileRounds(5)
@@ -114,7 +114,7 @@ func TestTenantRestoredFromOldSnapshotIsErasedAgain(t *testing.T) {
 		}
 		s.seenErasureCertificates, s.tenantDeletedAtRaftIndex = map[string]bool{}, 0
 		s.nodes[1].hasTenantFiles = true               // simulate that a restored disk image brought the tenant's files back
-		s.nodes[0].hasUndecryptableUsageJournal = true // simulate a restored usage journal that no worker can decrypt
+		s.nodes[0].hasUndecryptableUsageJournal = true // simulate a restored journal that no worker can decrypt
 		for range 30 {
 			if p := s.currentErasure(); p.Step == command.StepDone {
 				break

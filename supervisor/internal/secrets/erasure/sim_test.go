@@ -72,8 +72,8 @@ type simNode struct {
 	hasKeyShare, hasTenantFiles, hasWorker bool // whether the node still has the tenant's key share, files and worker process
 	keyShareID                             []byte
 	destroyedShareIDs                      map[string]bool
-	hasUncommittedReceipts                 bool   // the node has usage receipts that are not in the cluster's ledger yet
-	hasUndecryptableUsageJournal           bool   // the node has a usage journal that no worker can decrypt
+	hasUncommittedReceipts                 bool   // the node has receipts that are not in the cluster's ledger yet
+	hasUndecryptableUsageJournal           bool   // the node has a journal that no worker can decrypt
 	filesErased                            bool   // EraseFiles has run
 	snapshotsPurgedAtRaftIndex             uint64 // Raft index at the last rewrite of the Raft log and snapshots
 }

@@ -78,8 +78,8 @@ func (b *Box) Load(key []byte) error {
 	return nil
 }
 
-// deriveAndAddKeys derives the keys for one line of a key file and appends them to r. It returns the line's audit secret, from
-// which the keys that sign audit logs are derived.
+// deriveAndAddKeys derives the keys for one line of a key file and appends them to r. It returns the line's audit
+// secret, from which the keys that sign audit logs are derived.
 func (r *keyRing) deriveAndAddKeys(cluster string, line []byte) (audit []byte, err error) {
 	derive := func(key []byte, purpose string) (out []byte) {
 		if err == nil {

@@ -17,7 +17,7 @@ type Root interface {
 	Decrypt(ctx context.Context, sealed, aad []byte) ([]byte, error)
 }
 
-// ciphertextFormatVersion is the first byte of every ciphertext of a inMemoryRootKey. It identifies the algorithm.
+// ciphertextFormatVersion is the first byte of every ciphertext of an inMemoryRootKey. It identifies the algorithm.
 const ciphertextFormatVersion = 1
 
 // inMemoryRootKey implements Root with a key in memory. Random 96-bit nonces are safe for 2^32

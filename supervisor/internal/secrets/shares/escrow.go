@@ -77,7 +77,7 @@ func (r *Ring) Save(ctx context.Context, recipient age.Recipient) (file []byte, 
 		}
 		share, err := x.Get(ctx, id, t.ShareID)
 		if isDestroyedError(err) && isMarkedForDestruction(x.cfg.Cluster.State().View(), id, t.ShareID) {
-			continue // the tenant's erasure began after the list of tenants was read
+			continue // the share was marked for destruction after the list of tenants was read
 		}
 		if err != nil {
 			return nil, 0, fmt.Errorf("save the key share of %s: %w", id, err)
@@ -136,8 +136,8 @@ func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
 	return &all, nil
 }
 
-// keySharesPerRestoreBatch is the number of key shares that are encrypted together when a backup is restored. It keeps a
-// batch within the size limit of seal.Seal.
+// keySharesPerRestoreBatch is the number of key shares that are encrypted together when a backup is restored. It
+// keeps a batch within the size limit of seal.Seal.
 const keySharesPerRestoreBatch = 200
 
 // RestoreContext is the encryption context for the batches of key shares that are sent to the cluster when a backup

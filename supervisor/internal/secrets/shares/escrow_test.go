@@ -45,8 +45,8 @@ func newAgeIdentity(t *testing.T) (*age.X25519Identity, age.Recipient) {
 	return id, r
 }
 
-// restoreKeyShareBackup restores a backup of key shares (an escrow file) as the CLI does. It returns each tenant's error
-// message, or "".
+// restoreKeyShareBackup restores a backup of key shares (an escrow file) as the CLI does. It returns each tenant's
+// error message, or "".
 func restoreKeyShareBackup(t *testing.T, n *simNode, file []byte, id age.Identity) map[bulkhead.TenantID]string {
 	t.Helper()
 	all, err := ReadEscrow(bytes.NewReader(file), id)

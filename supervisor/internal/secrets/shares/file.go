@@ -64,7 +64,7 @@ func (k tenantShareID) String() string { return string(k.tenant) + "." + hex.Enc
 func (k tenantShareID) shareFile() string     { return k.String() + shareSuffix }
 func (k tenantShareID) tombstoneFile() string { return k.String() + tombstoneSuffix }
 
-// verifyShare returns an error unless the hash of key share is the ID in k.
+// verifyShare returns an error unless the hash of share is the ID in k.
 func (k tenantShareID) verifyShare(share []byte) error {
 	if len(share) != seal.ShareSize || !bytes.Equal(seal.ShareID(share), k.id[:]) {
 		return errors.New("the share does not match its ID")

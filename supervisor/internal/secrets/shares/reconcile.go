@@ -120,8 +120,8 @@ func (r *reconciler) scanTenant(view *state.View, id bulkhead.TenantID) {
 	}
 }
 
-// hasIntactShareFile reports whether this node has a valid file for the key share. It reads each file once per Config.Sweep
-// interval.
+// hasIntactShareFile reports whether this node has a valid file for the key share. It reads each file once per
+// Config.Sweep interval.
 func (r *reconciler) hasIntactShareFile(tenant bulkhead.TenantID, shareID []byte) bool {
 	if !r.exchange.cfg.Store.Has(tenant, shareID) {
 		return false
@@ -151,8 +151,8 @@ func (r *reconciler) scheduleDestruction(view *state.View, tenant bulkhead.Tenan
 	}
 }
 
-// destroyAndFetchQueuedShares destroys and fetches the queued key shares if an attempt is due. It returns a channel that fires at the
-// time of the next attempt, or nil if no work is left.
+// destroyAndFetchQueuedShares destroys and fetches the queued key shares if an attempt is due. It returns a channel
+// that fires at the time of the next attempt, or nil if no work is left.
 func (r *reconciler) destroyAndFetchQueuedShares(ctx context.Context) <-chan time.Time {
 	if !time.Now().Before(r.nextAttempt) {
 		r.destroyQueuedShares()
@@ -173,8 +173,8 @@ func (r *reconciler) destroyAndFetchQueuedShares(ctx context.Context) <-chan tim
 	return time.After(time.Until(r.nextAttempt))
 }
 
-// destroyQueuedShares destroys the key shares of erased tenants that have reappeared on this node, for example because a
-// disk image was restored.
+// destroyQueuedShares destroys the key shares of erased tenants that have reappeared on this node, for example
+// because a disk image was restored.
 func (r *reconciler) destroyQueuedShares() {
 	for k := range r.keySharesToDestroy {
 		if err := r.exchange.cfg.Store.Destroy(k.tenant, k.id[:]); err != nil {

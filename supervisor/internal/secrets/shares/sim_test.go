@@ -239,7 +239,8 @@ func (w *simCluster) markForDestruction(tenant bulkhead.TenantID) {
 	w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepRetain, Next: command.StepShred})
 }
 
-// destroyKeyShareOnAllNodes destroys the tenant's key share on every node and completes that step of the tenant's erasure (StepShred).
+// destroyKeyShareOnAllNodes destroys the tenant's key share on every node and completes that step of the tenant's
+// erasure (StepShred).
 func (w *simCluster) destroyKeyShareOnAllNodes(tenant bulkhead.TenantID) {
 	w.Helper()
 	e, _ := w.state.View().Erasure(tenant)
