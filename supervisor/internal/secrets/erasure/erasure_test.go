@@ -74,7 +74,7 @@ func TestErasureWaitsForTenantsNewNodeAfterFailover(t *testing.T) {
 	s.runUntilErased(20)
 }
 
-func TestAcceptingLossOfUsageRecordsUnblocksErasureAndIsStatedInCertificate(t *testing.T) {
+func TestAcceptingLossOfReceiptsUnblocksErasureAndIsStatedInCertificate(t *testing.T) {
 	s := newSim(t, 3)
 	// The node has a journal that no worker can open.
 	s.nodes[0].hasUndecryptableUsageJournal, s.nodes[0].hasUncommittedReceipts = true, false
