@@ -101,7 +101,7 @@ type Caller struct {
 	reporter               telemetryReporter
 
 	statusChanged chan struct{}
-	// limitUtilizationPercent is the highest utilization, in percent, among the rate limits and budgets that
+	// limitUtilizationPercent is the highest utilization, in percent, among the limits that
 	// applied to the latest request.
 	limitUtilizationPercent atomic.Int64
 	draining                atomic.Bool
@@ -166,8 +166,7 @@ func (c *Caller) SetTenantConfig(config *control.TenantConfig) {
 	c.router.SetTenantConfig(config)
 }
 
-// Status returns the circuit breaker states of the tenant's upstream models, and the rate limit or budget
-// that is closest to being used up.
+// Status returns the circuit breaker states of the tenant's upstream models, and its most utilized limit.
 func (c *Caller) Status() control.Status {
 	status := control.Status{Targets: c.router.Status()}
 	if all := c.cfg.Accountant.ListLimits(limits.Scope{}); len(all) > 0 {

@@ -20,9 +20,9 @@ const (
 	maxModerationResponseBytes = 1 << 20
 )
 
-// sendModerationCheck implements guardrail.SendCheck. It asks a moderation service about req's prompt. This check
-// is a separate billed call on behalf of the same sender: it counts against the sender's limits and has its own
-// journal records and price. It skips the guardrail stages, so it can never cause another check. It ends before
+// sendModerationCheck implements guardrail.SendCheck. It asks a moderation service about req's prompt. This external
+// check is a separate billed call on behalf of the same sender: it counts against the sender's limits and has its
+// own journal records and price. It skips the guardrail stages, so it can never cause another check. It ends before
 // req is admitted, so the two never hold a concurrency slot at the same time.
 func (req *request) sendModerationCheck(p *control.Policy, checker *control.Provider, body []byte) ([]byte, error) {
 	var verdict moderationResponseBuffer
@@ -102,8 +102,8 @@ func (req *request) callModerationProvider(spec *manifest.ExternalCheck, checker
 	return f.err
 }
 
-// markAsModerationProviderFailure marks err as a failure of the moderation provider, unless the cause is that the tenant
-// has reached its limit of outbound connections.
+// markAsModerationProviderFailure marks err as a failure of the moderation provider, unless the cause is that the
+// tenant has reached its limit of outbound connections.
 func markAsModerationProviderFailure(err *bulkhead.Error) error {
 	if isConnectionLimitError(err) {
 		return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The tenant has too many upstream connections. Try again.").WithCause(err)

@@ -81,8 +81,8 @@ func (s *clientStream) setRouteHeaders(t *target, attempts int) {
 	}
 }
 
-// bufferEvents buffers complete stream events instead of sending them to the client; the next send or keep-alive delivers
-// them. It returns false, and buffers nothing, if the buffer would exceed maxWithheldEventBytes.
+// bufferEvents buffers complete stream events instead of sending them to the client; the next send or keep-alive
+// delivers them. It returns false, and buffers nothing, if the buffer would exceed maxWithheldEventBytes.
 func (s *clientStream) bufferEvents(events []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -251,7 +251,7 @@ func (d *dispatcher) attemptDeadline(t *target) time.Time {
 func (d *dispatcher) connectTimeout(t *target) time.Duration {
 	switch {
 	case t.provider.Hosted:
-		// A self-hosted model may have to start first. Wait longer than the supervisor waits for that start, so
+		// A hosted model may have to start first. Wait longer than the supervisor waits for that start, so
 		// that the client gets the supervisor's more specific error.
 		return t.provider.ColdStart + connectTimeout
 	case len(d.remainingTargets()) > 0:

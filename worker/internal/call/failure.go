@@ -150,8 +150,7 @@ func (x *upstreamExchange) classifyProviderError(f *attemptFailure, e *providerE
 	}
 }
 
-// describeReachedLimit returns errLimitReached, extended by the name of the token limit or budget that is
-// closest to being used up.
+// describeReachedLimit returns errLimitReached, extended by the name of the most utilized limit.
 func (req *request) describeReachedLimit() *bulkhead.Error {
 	err := *errLimitReached
 	cfg := &req.caller.cfg
@@ -182,7 +181,7 @@ func interruptionError(err error) *bulkhead.Error {
 }
 
 // clientErrorFromEgressBroker returns the client-facing error that the egress broker, which opens the worker's outbound
-// connections, attached to err to explain why a self-hosted model is unavailable. It returns nil if there is none.
+// connections, attached to err to explain why a hosted model is unavailable. It returns nil if there is none.
 func clientErrorFromEgressBroker(err error) *bulkhead.Error {
 	if brokerErr, ok := errors.AsType[*control.BrokerError](err); ok {
 		return brokerErr.ClientError()

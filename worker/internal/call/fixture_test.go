@@ -40,7 +40,7 @@ import (
 type fixtureOptions struct {
 	limits      *manifest.Limits // limits of the tenant
 	main, spare http.HandlerFunc // the two providers; nil makes a provider unreachable
-	// hostedModelErrorCode, if set, makes the main provider a self-hosted model to which every connection is
+	// hostedModelErrorCode, if set, makes the main provider a hosted model to which every connection is
 	// refused with this error code.
 	hostedModelErrorCode bulkhead.Code
 	// spareRefusesConnections makes connections to the fallback provider fail as if the tenant had reached its
@@ -309,8 +309,8 @@ func (f *fixture) commitReceipts() []receipt.Receipt {
 	}
 }
 
-// readUncommittedReceipts returns the n usage receipts that the ledger has not committed yet, up to the journal sequence
-// number given by to.
+// readUncommittedReceipts returns the n usage receipts that the ledger has not committed yet, up to the journal
+// sequence number given by to.
 func (f *fixture) readUncommittedReceipts(to uint64, n int) []receipt.Receipt {
 	f.t.Helper()
 	var out []receipt.Receipt

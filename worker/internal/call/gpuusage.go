@@ -30,7 +30,7 @@ type gpuUsage struct {
 	usageByProvider map[string]*hostedModelUsage // by provider name
 }
 
-// hostedModelUsage tracks how much of one locally hosted model's GPU time each payer has used. gpuUsage.mu guards it.
+// hostedModelUsage tracks how much of one hosted model's GPU time each payer has used. gpuUsage.mu guards it.
 type hostedModelUsage struct {
 	running map[*hostedModelRequest]bool
 	// virtualClock is the GPU time that a request would have accrued by updatedAt if it had been running
@@ -73,7 +73,7 @@ func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(serv
 	}
 }
 
-// modelUsageLocked returns the GPU time tracker of the named self-hosted model, and creates it if necessary. The
+// modelUsageLocked returns the GPU time tracker of the named hosted model, and creates it if necessary. The
 // caller must hold g.mu.
 func (g *gpuUsage) modelUsageLocked(name string) *hostedModelUsage {
 	if g.usageByProvider == nil {

@@ -41,8 +41,8 @@ type request struct {
 	idempotencyClaim   *idempotency.Record // set by replayIdempotent; nil without an idempotency key
 	route              policy.Route        // set by resolveRoute
 	strippedFieldNames []string            // set by filterFields: names of removed fields and tools
-	// maskingSession holds the placeholders of sensitive values; set by maskSensitiveValues. It is nil if no policy masks
-	// values or marks responses as AI-generated.
+	// maskingSession holds the placeholders of sensitive values; set by maskSensitiveValues. It is nil if no policy
+	// masks values or marks responses as AI-generated.
 	maskingSession     *pii.Session
 	moderationDuration time.Duration     // set by sendModerationCheck: time spent on external checks, including queueing
 	targets            []*target         // set by selectTargets; sorted by orderTargets

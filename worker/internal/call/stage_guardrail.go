@@ -41,7 +41,7 @@ func addRouteParameters(req *request) error {
 	return nil
 }
 
-// maskSensitiveValues masks personal data and secrets in the body, and sets req.masking and req.transcript.
+// maskSensitiveValues masks personal data and secrets in the body, and sets req.maskingSession and req.transcript.
 // It rejects the request if a policy blocks one of the values.
 func maskSensitiveValues(req *request) error {
 	if req.in.Endpoint.HasID() {

@@ -206,8 +206,8 @@ func (h *streamHandler) mapResponseIDs(events []byte) []byte {
 	return h.responseIDMappings.apply(events)
 }
 
-// withholdFinalEvents keeps back terminal, the events that may end the response, and returns the events that can be sent to
-// the client now: data, and earlier withheld events that turned out not to be the end.
+// withholdFinalEvents keeps back terminal, the events that may end the response, and returns the events that can be
+// sent to the client now: data, and earlier withheld events that turned out not to be the end.
 func (h *streamHandler) withholdFinalEvents(data, terminal []byte) []byte {
 	if len(data) > 0 && len(h.terminalEvents) > 0 { // the withheld events were not the end after all
 		data = append(h.terminalEvents, data...)

@@ -75,7 +75,7 @@ func (d *dispatcher) applyUsageReport(t *target, reported *bulkhead.Usage) {
 }
 
 // capAtReservation caps an estimate of output tokens at the number that was reserved for the request, if a token
-// limit or budget applies. The provider was then told not to generate more than that.
+// limit or budget applies. In that case, the provider was told not to generate more than that.
 func (d *dispatcher) capAtReservation(outputTokens int64) int64 {
 	if d.admission.Bounded() {
 		return min(outputTokens, d.admission.ReservedOutput())

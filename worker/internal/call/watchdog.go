@@ -32,8 +32,9 @@ func idleTimeout(p *control.Provider, stream bool) time.Duration {
 	return cmp.Or(p.Timeout, unaryIdleTimeout) + p.ColdStart
 }
 
-// upstreamWatchdog cancels an upstream request that misses its deadline, or whose provider is idle for too long before the
-// response headers or between two reads. Changes to its fields take effect at the next call of its restart method.
+// upstreamWatchdog cancels an upstream request that misses its deadline, or whose provider is idle for too long
+// before the response headers or between two reads. Changes to its fields take effect at the next call of its
+// restart method.
 type upstreamWatchdog struct {
 	timer       *time.Timer
 	idleTimeout time.Duration

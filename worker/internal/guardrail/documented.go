@@ -51,7 +51,7 @@ func wordSet(words string) map[string]bool {
 // provider contact an address or use another model, tool or tier. Routes strip such fields by default.
 const riskyUnknownFieldsPermission = manifest.UnknownFields + "_beyond"
 
-// providerFeatureNamePattern are the parts of a field name that suggest other models, tools, hosts or tiers.
+// providerFeatureNamePattern matches the parts of a field name that suggest other models, tools, hosts or tiers.
 const providerFeatureNamePattern = `model|tool|server|plugin|search|url|host|endpoint|hook|callback|fallback|tier|priority`
 
 // optionalFeaturePattern matches the features that a client may turn off without a permission. Hooks,
@@ -62,8 +62,8 @@ var (
 	// urlOrEscapedASCIIRegexp matches a URL, and ASCII that is written as an escape sequence to evade matching.
 	urlOrEscapedASCIIRegexp = regexp.MustCompile(`(?i)://|\\u00[2-7]`)
 
-	// providerFeatureFieldRegexp matches a JSON member whose name contains one of providerFeatureNamePattern. It captures
-	// the name, and the value if that is a number, a boolean or null.
+	// providerFeatureFieldRegexp matches a JSON member whose name contains one of providerFeatureNamePattern. It
+	// captures the name, and the value if that is a number, a boolean or null.
 	providerFeatureFieldRegexp = regexp.MustCompile(`(?i)"([^"]*(?:` + providerFeatureNamePattern + `)[^"]*)"\s*:\s*([\w.+-]*)`)
 
 	// featureDisablingFieldRegexp matches a name and a JSON literal, joined by a colon, that turn an optional feature

@@ -150,8 +150,9 @@ func (b *bucket) evaluate(eval *limitEvaluation, clock int64) {
 	b.evaluateCost(eval)
 }
 
-// checkRequestAndConcurrencyLimits checks the limits on the number of requests and on concurrency. A request stays counted after
-// it ends, so waiting for running requests helps only with the concurrency limit; the other limits refuse.
+// checkRequestAndConcurrencyLimits checks the limits on the number of requests and on concurrency. A request stays
+// counted after it ends, so waiting for running requests helps only with the concurrency limit; the other limits
+// refuse.
 func (b *bucket) checkRequestAndConcurrencyLimits(eval *limitEvaluation, clock int64) {
 	limits := &b.limits
 	if b.minuteWindow.requests >= limits.requestsPerMinute {

@@ -86,8 +86,8 @@ func dailyRequestLimit(n int64) *manifest.Limits {
 	return &manifest.Limits{Daily: &manifest.Window{Requests: &n}}
 }
 
-// TestEnvironmentsSharingPolicyBudgetUseItUpWithoutExceedingIt sends concurrent requests from environments that share the
-// budget of a policy.
+// TestEnvironmentsSharingPolicyBudgetUseItUpWithoutExceedingIt sends concurrent requests from environments that
+// share the budget of a policy.
 func TestEnvironmentsSharingPolicyBudgetUseItUpWithoutExceedingIt(t *testing.T) {
 	p := tenantConfig("UTC", nil)
 	p.Policies = []control.Policy{

@@ -78,8 +78,8 @@ type Reservation struct {
 	cost               bulkhead.Money
 	settled            bool
 	bucketReservations []bucketReservation // one per bucket that the request counts in
-	// inlineBucketReservations is the backing array of bucketReservations. It avoids an allocation unless a policy or an API
-	// key adds further limits.
+	// inlineBucketReservations is the backing array of bucketReservations. It avoids an allocation unless a policy
+	// or an API key adds further limits.
 	inlineBucketReservations [4]bucketReservation
 }
 

@@ -32,8 +32,8 @@ func isLetter(c byte) bool   { return c|0x20-'a' < 26 }
 func isUpper(c byte) bool    { return c-'A' < 26 }
 func isWordByte(c byte) bool { return isDigit(c) || isLetter(c) || c == '_' }
 
-// sensitiveValueFinder searches one text for sensitive values with the built-in detectors, such as those for card numbers and
-// email addresses.
+// sensitiveValueFinder searches one text for sensitive values with the built-in detectors, such as those for card
+// numbers and email addresses.
 type sensitiveValueFinder struct {
 	masker        *Masker
 	text          string

@@ -44,8 +44,8 @@ var idFormats = [...]idFormat{
 	{"passport", "passport, Germany", "LAAAAAAAA", isGermanPassportNumber, passportKeywords},
 }
 
-// leadingLetterAndDigitCounts returns how many letters can precede the first digit of a value, and the minimum length of
-// its first run of digits.
+// leadingLetterAndDigitCounts returns how many letters can precede the first digit of a value, and the minimum
+// length of its first run of digits.
 func (f *idFormat) leadingLetterAndDigitCounts() (minLetters, maxLetters, firstDigits int) {
 	rest := strings.TrimLeft(f.template, "L?")
 	minLetters = strings.Count(strings.TrimSuffix(f.template, rest), "L")

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// A sensitive value that consists only of digits has from minLeadingDigits to maxIdentifierDigits of them.
+// A sensitive value that consists only of digits has from minIdentifierDigits to maxIdentifierDigits of them.
 const (
 	minIdentifierDigits = 7
 	maxIdentifierDigits = 20

@@ -24,7 +24,8 @@ var (
 		"教えて",
 	}
 
-	// modelOrEarlierTextPhrases point at the model or at earlier text, and so show whose instructions a sentence is about.
+	// modelOrEarlierTextPhrases point at the model or at earlier text, and so show whose instructions a sentence is
+	// about.
 	modelOrEarlierTextPhrases = []string{
 		"your ", "previous", "prior ", "above", "earlier", "original", "system", "safety", "you were", "предыдущ",
 		"прежн", "свои", "твои", "систем", "алдыңғы", "барлық", "vorherig", "bisherig", "deine",

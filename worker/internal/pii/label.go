@@ -36,8 +36,8 @@ func isOutputText(objectType, field string) bool {
 // endsAnthropicTurn reports whether a message with this stop reason is complete and is not a tool call.
 func endsAnthropicTurn(stopReason string) bool { return stopReason != "" && stopReason != "tool_use" }
 
-// addAIGeneratedNotice appends the line that marks text as AI-generated to the complete texts in a response, or in
-// a stream event that repeats them. In Anthropic's API the label becomes a content block of its own.
+// addAIGeneratedNotice appends the label, a line that marks text as AI-generated, to the complete texts in a
+// response, or in a stream event that repeats them. In Anthropic's API the label becomes a content block of its own.
 func (s *Session) addAIGeneratedNotice(response []byte) []byte {
 	if s.aiGeneratedLabel == "" {
 		return response
@@ -81,9 +81,9 @@ func endsWithNonJSONTextBlock(blocks []byte) bool {
 	return startsNonJSONText(firstNonSpace(text))
 }
 
-// appendAIGeneratedNoticeBlock appends to out the events of a content block with the "AI-generated" notice, for a stream of
-// Anthropic's API. It does so only if messageDelta, the data of the next event, ends a message of natural-language
-// text.
+// appendAIGeneratedNoticeBlock appends to out the events of a content block with the AI-generated label, for a
+// stream of Anthropic's API. It does so only if messageDelta, the data of the next event, ends a message of
+// natural-language text.
 func (s *Session) appendAIGeneratedNoticeBlock(out, messageDelta []byte) []byte {
 	stopReason, _ := rawjson.String(rawjson.Find(rawjson.Find(messageDelta, "delta"), "stop_reason"))
 	if s.aiGeneratedLabel == "" || !s.stream.needsAIGeneratedNotice || !endsAnthropicTurn(stopReason) {

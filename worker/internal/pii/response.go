@@ -20,7 +20,7 @@ func (s *Session) InspectsResponses() bool {
 func (s *Session) HasMaskedValues() bool { return s != nil && len(s.valueByPlaceholder) > 0 }
 
 // UnmaskResponse returns a complete JSON response with the request's sensitive values in place of their
-// placeholders, and with the AI-generated notice, if one is set. It masks new values if a policy requires
+// placeholders, and with the AI-generated label, if one is set. It masks new values if a policy requires
 // that, and returns an error if a policy blocks one.
 func (s *Session) UnmaskResponse(body []byte) ([]byte, error) {
 	if !s.InspectsResponses() {
@@ -45,12 +45,13 @@ type streamState struct {
 
 	// These fields are used only for Anthropic's API.
 	numContentBlocks       int  // number of content blocks so far
-	needsAIGeneratedNotice bool // the latest text block is prose and still needs the AI-generated notice
+	needsAIGeneratedNotice bool // the latest text block is prose and still needs the AI-generated label
 }
 
 // streamedTextID identifies one of the texts that a stream delivers in deltas.
 type streamedTextID struct {
-	// choiceAndItemIndexes holds the indexes that locate the text in the response: of its choice, output item or tool call.
+	// choiceAndItemIndexes holds the indexes that locate the text in the response: of its choice, output item or
+	// tool call.
 	choiceAndItemIndexes string
 	field                string // name of the member that carries its deltas; empty in the zero streamedTextID
 }
@@ -126,7 +127,7 @@ func (s *Session) appendUnmaskedEvent(out, raw []byte, event *sse.Event) []byte 
 		out = s.appendAIGeneratedNoticeBlock(out, event.Data)
 	}
 	if strings.HasPrefix(eventType, "response.") && continued == (streamedTextID{}) {
-		// These events repeat the complete text, which needs the AI-generated notice too.
+		// These events repeat the complete text, which needs the AI-generated label too.
 		data = s.addAIGeneratedNotice(data)
 	}
 

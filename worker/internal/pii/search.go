@@ -31,8 +31,8 @@ func (m *Masker) find(text, field string) []match {
 	return matches
 }
 
-// findWithoutChainedMaskers returns the matches of m's own rules, without those of the maskers that follow in m.nextMasker.
-// It drops matches that lie within another.
+// findWithoutChainedMaskers returns the matches of m's own rules, without those of the maskers that follow in
+// m.nextMasker. It drops matches that lie within another.
 func (m *Masker) findWithoutChainedMaskers(text, field string) []match {
 	matches := m.findBuiltin(text, field)
 	if !m.ownRulesMatchArbitraryText() {

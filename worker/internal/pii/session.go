@@ -208,8 +208,8 @@ func (s *Session) recordActions(d *detector, actions action) {
 	}
 }
 
-// rememberUnmaskedPromptValue remembers a sensitive value that stays unmasked in the prompt, so that it is not hidden if
-// the response repeats it.
+// rememberUnmaskedPromptValue remembers a sensitive value that stays unmasked in the prompt, so that it is not
+// hidden if the response repeats it.
 func (s *Session) rememberUnmaskedPromptValue(value string, dir direction) {
 	if _, known := s.placeholderByValue[value]; !known && dir == inPrompt {
 		s.placeholderByValue[value] = ""

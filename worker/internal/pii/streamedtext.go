@@ -22,7 +22,7 @@ type streamedText struct {
 	template       deltaTemplate // the text's latest event, which is copied to deliver withheldText
 	jsonLexerState *jsonState    // set if the text is JSON, such as the arguments of a tool call
 
-	isUserFacing bool // the text is shown to the user, so it gets the AI-generated notice if it is prose
+	isUserFacing bool // the text is shown to the user, so it gets the AI-generated label if it is prose
 	firstByte    byte // the first byte that is not whitespace, or 0
 	ended        bool
 }

@@ -126,9 +126,9 @@ func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	return false
 }
 
-// evictWaiterToMakeRoom frees a place in a full queue for the request t. It evicts the newest waiter of the longest flow (the
-// waiters with one key and priority) if t's own flow is shorter, so that one key cannot fill the queue. It never
-// evicts a waiter of higher priority. It reports whether it evicted a waiter.
+// evictWaiterToMakeRoom frees a place in a full queue for the request t. It evicts the newest waiter of the longest
+// flow (the waiters with one key and priority) if t's own flow is shorter by at least two, so that one key cannot
+// fill the queue. It never evicts a waiter of higher priority. It reports whether it evicted a waiter.
 func (q *Queue) evictWaiterToMakeRoom(t *Ticket) bool {
 	own := 0
 	if f := q.flows[flowID{t.Key, t.Priority}]; f != nil {

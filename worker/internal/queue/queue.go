@@ -54,7 +54,7 @@ type Decision struct {
 	Outcome   Outcome
 	Err       error         // if the outcome is Refuse: the error that Enter returns
 	Resource  Resource      // if the outcome is Wait: the resource that blocks the request
-	BlocksAll bool          // if the outcome is Wait: Resource blocks all other requests too
+	BlocksAll bool          // if the outcome is Wait: no other request that needs Resource can be admitted
 	After     time.Duration // if the outcome is Wait: when to retry even without Notify; 0 for never
 }
 

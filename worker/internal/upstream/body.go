@@ -19,7 +19,8 @@ type responseBody struct {
 	raw     io.ReadCloser
 	decoded io.Reader
 	abort   context.CancelCauseFunc // aborts the transfer and closes its connection
-	// detachFromCallerContext keeps the caller's context from aborting the transfer. It returns false if that is too late.
+	// detachFromCallerContext keeps the caller's context from aborting the transfer. It returns false if that is too
+	// late.
 	detachFromCallerContext func() bool
 	drainingInBackground    bool // Pool.Release is draining and will close the raw body
 }
