@@ -128,8 +128,8 @@ func (a *Agent) Register(ctx context.Context) error {
 	}
 }
 
-// registerStartViaMember sends the registration to one member. member is empty if the request is meant for the leader and
-// no leader is known.
+// registerStartViaMember sends the registration to one member. member is empty if the request is meant for
+// the leader and no leader is known.
 func (a *Agent) registerStartViaMember(ctx context.Context, member string, req registerStartRequest) error {
 	if member == "" {
 		return noLeaderError()

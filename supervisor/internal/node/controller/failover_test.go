@@ -165,7 +165,7 @@ func TestPartitionedLeaderMovesNoTenantsAndGrantsNoLeases(t *testing.T) {
 		f := newFakeCluster(t, 3, 12)
 		f.run()
 		time.Sleep(10 * time.Second)
-		// N1 is cut off from the others, but still believes that it is the leader.
+		// Node n1 is cut off from the others, but still believes that it is the leader.
 		f.withLock(func() { f.nodes["n1"].partitioned = true })
 		checkpoint := f.now()
 		time.Sleep(20 * time.Second)

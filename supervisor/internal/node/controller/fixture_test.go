@@ -267,7 +267,8 @@ func (f *fakeCluster) apply(cmd command.Command) (any, error) {
 	return f.state.Apply(f.raftIndex, env)
 }
 
-// checkAndRecordTenantMoves records the moves and fails the test if a tenant is taken from a node that may still serve it.
+// checkAndRecordTenantMoves records the moves and fails the test if a tenant is taken from a node that may
+// still serve it.
 func (f *fakeCluster) checkAndRecordTenantMoves(a *command.Assign) {
 	for _, m := range a.Moves {
 		f.tenantMoves = append(f.tenantMoves, timedTenantMove{time.Since(f.startedAt), m})

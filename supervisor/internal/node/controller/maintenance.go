@@ -28,7 +28,7 @@ type leaderMaintenance struct {
 	*leaderTerm
 	replicasCheckedAt     time.Duration
 	raftIndexesRecordedAt time.Duration
-	// True if this node has tried to give up the leadership since it began draining or its disk filled up.
+	// True if this node has tried to give up the leadership since its drain completed or its disk filled up.
 	leadershipTransferAttempted bool
 	lastErrorByStep             map[string]string // the last error logged for each step, to avoid repeating it
 }

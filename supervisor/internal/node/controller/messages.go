@@ -65,7 +65,7 @@ type TenantReport struct {
 	Repairing  bool                `json:"repairing,omitempty"`   // the journal replica is damaged and is being repaired
 	StartError string              `json:"start_error,omitempty"` // why the worker fails to start
 	Damage     string              `json:"damage,omitempty"`      // damage found in a journal that has no other replica
-	// CoolingDown lists up to eight upstream models, as PROVIDER/MODEL, that the worker avoids because they have
+	// CoolingDown lists up to eight route targets, as PROVIDER/MODEL, that the worker tries last because they have
 	// recently failed.
 	CoolingDown []string `json:"cooling_down,omitempty"`
 }

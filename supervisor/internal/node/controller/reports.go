@@ -82,8 +82,8 @@ func (s *reportStore) divergedStateSections(node string) []string {
 	return nil
 }
 
-// upstreamsInCooldown returns the upstream models that the node's workers currently skip after failures, sorted, as
-// TENANT/PROVIDER/MODEL.
+// upstreamsInCooldown returns the route targets that the node's workers try last because of recent failures,
+// sorted, as TENANT/PROVIDER/MODEL.
 func (s *reportStore) upstreamsInCooldown(node string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

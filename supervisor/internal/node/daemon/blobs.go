@@ -159,8 +159,8 @@ func (n *Node) tenantMayOwnFiles(tenant string) bool {
 	return ok && !tenants.Erasing(view, t)
 }
 
-// mayOwnModelWeights reports whether model weight files may be kept for owner: it must be the platform, or a tenant that
-// exists and is not being erased.
+// mayOwnModelWeights reports whether model weight files may be kept for owner: it must be the platform, or a
+// tenant that exists and is not being erased.
 func (n *Node) mayOwnModelWeights(owner string) bool {
 	return owner == weights.OwnerDir("") || n.tenantMayOwnFiles(owner)
 }

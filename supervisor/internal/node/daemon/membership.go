@@ -25,7 +25,7 @@ const (
 	callTransferLeader  = "raft/transfer"    // asks the leader to transfer the leadership
 	callRestoreSnapshot = "snapshot/restore" // sends a snapshot to the leader, which restores it
 	callReloadKey       = "key/read"         // makes a node reload the cluster key; returns the public key
-	callFlushUsage      = "usage/flush"      // makes a node's workers send their pending usage records
+	callFlushUsage      = "usage/flush"      // makes a node's workers send their pending receipts
 	callChargeSlice     = "slices/charge"    // charges slice usage to a tenant of the called node
 	callModelStatus     = "models/status"    // returns the status of a tenant's hosted models
 	callWorkerStatus    = "worker/status"    // returns the status of a tenant's worker

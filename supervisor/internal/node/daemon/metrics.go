@@ -109,7 +109,7 @@ func collectGPUSliceMetrics(out metricSink, loads []gpuslice.Load) {
 	}
 }
 
-// collectCardinalityMetrics exports a series for each tenant whose usage records have more distinct names today
+// collectCardinalityMetrics exports a series for each tenant whose usage has more distinct names today
 // than the ledger stores.
 func collectCardinalityMetrics(out metricSink, atLimit []bulkhead.TenantID) {
 	for _, tenant := range atLimit {

@@ -165,7 +165,7 @@ func TestDataStoredOnNoOtherLiveNodeIsDetected(t *testing.T) {
 		{[]wire.NodeStatus{alive("n1"), alive("n2", "a"), down("n3")}, []string{"a"}},
 		{[]wire.NodeStatus{alive("n1"), alive("n2", "*"), alive("n3", "a")}, []string{"a"}},
 		{[]wire.NodeStatus{alive("n1"), alive("n2", "*"), alive("n3")}, nil},
-		// N3 holds no replica of this journal.
+		// Node n3 holds no replica of this journal.
 		{[]wire.NodeStatus{alive("n1"), alive("n2", "journal/two"), alive("n3")}, []string{"journal/two"}},
 	} {
 		if got := itemsWithLastReplicaOn(view, tc.nodes, "n1"); !slices.Equal(got, tc.want) {

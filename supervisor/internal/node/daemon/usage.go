@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// maxUsageFlushTimeout is the longest time that a usage report waits for workers to send their pending usage
-// records; see Node.usageFlushTimeout.
+// maxUsageFlushTimeout is the longest time that a usage report waits for workers to send their pending
+// receipts; see Node.usageFlushTimeout.
 const maxUsageFlushTimeout = 5 * time.Second
 
 // flushingLedger implements admin.Usage. It flushes the workers' receipts before each query, so
@@ -38,7 +38,7 @@ func queriedTenants(query ledger.Query) []bulkhead.TenantID {
 	return query.AllowedTenants
 }
 
-// usageFlushTimeout returns how long a usage report waits for workers to send their pending usage records. The report
+// usageFlushTimeout returns how long a usage report waits for workers to send their pending receipts. The report
 // then waits as long again for the ledger to commit them.
 func (n *Node) usageFlushTimeout() time.Duration {
 	return min(n.cfg.Worker.ReceiptInterval/2, maxUsageFlushTimeout)
@@ -85,8 +85,8 @@ func (n *Node) flushUsageOfLocalWorkers(ids []bulkhead.TenantID) map[bulkhead.Te
 	return n.tenants.Flush(ctx, ids)
 }
 
-// handleUsageFlush handles callFlushUsage: it makes the tenants' workers on this node send their pending usage records,
-// and returns the sequence number of each worker's last record.
+// handleUsageFlush handles callFlushUsage: it makes the tenants' workers on this node send their pending receipts,
+// and returns the sequence number of each worker's last receipt.
 func (n *Node) handleUsageFlush(_ context.Context, ids []bulkhead.TenantID) (map[bulkhead.TenantID]uint64, error) {
 	return n.flushUsageOfLocalWorkers(ids), nil
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// closedConnCleanupInterval is how often the supervisor closes its duplicate descriptors of connections that a worker has
-// closed. It affects only how long their descriptors stay open, not when the provider sees the connection
-// close.
+// closedConnCleanupInterval is how often the supervisor closes its duplicate descriptors of connections that a
+// worker has closed. It affects only how long their descriptors stay open, not when the provider sees the
+// connection close.
 const closedConnCleanupInterval = 5 * time.Second
 
 // Limits on a plugin request: environment variables, their total size, and a socket name's length.

@@ -16,7 +16,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// publishSliceAllocationsLoop runs publishSliceAllocations after every change of the cluster state or of the local slices, until ctx ends.
+// publishSliceAllocationsLoop runs publishSliceAllocations after every change of the cluster state or of the
+// local slices, until ctx ends.
 func (m *Manager) publishSliceAllocationsLoop(ctx context.Context) {
 	stateChanged, stop := m.cfg.Cluster.Watch()
 	defer stop()

@@ -76,8 +76,8 @@ func (m *Manager) pruneMeters() {
 	}
 }
 
-// billCompletedIntervals sends a meter's completed usage intervals to the tenant's worker for billing, in order, and stops at
-// the first error.
+// billCompletedIntervals sends a meter's completed usage intervals to the tenant's worker for billing, in order,
+// and stops at the first error.
 func (m *Manager) billCompletedIntervals(ctx context.Context, mtr *usageMeter) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

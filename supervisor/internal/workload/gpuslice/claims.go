@@ -48,8 +48,8 @@ func (m *Manager) syncReservations(view *state.View) {
 	}
 }
 
-// storedSliceBinding returns the cluster state's record of which slice of this node is allocated to a claim, or the zero
-// value if there is none.
+// storedSliceBinding returns the cluster state's record of which slice of this node is allocated to a claim, or
+// the zero value if there is none.
 func (m *Manager) storedSliceBinding(view *state.View, id claimID) command.BindSlice {
 	for _, b := range view.Bindings(id.Tenant) {
 		if b.Claim == id.Claim && b.Node == m.cfg.Node {
@@ -89,7 +89,7 @@ func isUnschedulable(b command.BindSlice) bool {
 	return b.State == "pending" && b.Reason != reasonSuspended && b.Reason != reasonSliceReleasedByModel
 }
 
-// reserve sets aside the GPU partition, CPU and memory that p describes for a claim. m.mu must be held.
+// reserve sets aside the GPU share, CPU and memory of placement p for a claim. m.mu must be held.
 func (m *Manager) reserve(id claimID, p gpu.SlicePlacement, exclusive bool) {
 	r := &reservation{claimID: id, Placement: p, Exclusive: exclusive, profile: p.Profile}
 	m.reservations = append(m.reservations, r)

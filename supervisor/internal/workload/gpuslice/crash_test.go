@@ -95,8 +95,8 @@ type crashTestEnv struct {
 	mu                  sync.Mutex
 	invariantViolations error                       // all invariant violations so far
 	rejectCharges       bool                        // if true, the simulated workers refuse to record billed GPU time
-	charges             map[string][]recordedCharge // charges that workers have recorded, by meter.Sequence
-	// For each claim, the history of the GPU partitions that were allocated to it.
+	charges             map[string][]recordedCharge // charges that workers have recorded, by usageMeter.Sequence
+	// For each claim, the history of its placements.
 	placements map[string][]placementEvent
 	crashTimes []time.Time // times at which supervisors were killed
 }

@@ -5,16 +5,17 @@
 //	  cluster state                            GPUs
 //	claims |    ^ BindSlice          inventory |    ^ create or remove one
 //	       v    |                              v    | instance per GPU
-//	    +----------+      reservations     +---------------+
-//	    | publishSliceAllocationsLoop | --------------------> | reconcileGPUs |
-//	    +----------+ <-------------------- +---------------+
+//	    +-----------+     reservations     +---------------+
+//	    | publisher | -------------------> | reconcileGPUs |
+//	    +-----------+ <------------------- +---------------+
 //	                  ready, lost, removed
 //	                           |
 //	                           v
 //	     Acquire, Revoked, Release (model servers) --> usageMeteringLoop --> Config.Charge
 //
-// Both loops are reconcilers: they start from the observed state, take idempotent steps, and
-// observe again after each step. The node can therefore be killed at any moment.
+// The publisher (publishSliceAllocationsLoop) and reconcileGPUs are both reconcilers: they start
+// from the observed state, take idempotent steps, and observe again after each step. The node
+// can therefore be killed at any moment.
 //
 // The package guarantees the following:
 //

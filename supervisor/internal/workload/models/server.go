@@ -185,7 +185,8 @@ func (s *server) dial(ctx context.Context) *os.File {
 // redialDelay is the time between two attempts to connect to a ready process.
 const redialDelay = 50 * time.Millisecond
 
-// fallbackWakeupInterval is used in place of an infinite timeout, where a goroutine only waits to be notified of a change.
+// fallbackWakeupInterval is used in place of an infinite timeout, where a goroutine only waits to be notified
+// of a change.
 const fallbackWakeupInterval = time.Hour
 
 func (s *server) status() Status {

@@ -157,7 +157,8 @@ func lockCgroupBaseDir(base string) (*os.File, error) {
 	return baseLock, nil
 }
 
-// removeStaleSpawnerCgroups removes the cgroup subtrees of spawners that have exited, unless they still contain processes.
+// removeStaleSpawnerCgroups removes the cgroup subtrees of spawners that have exited, unless they still
+// contain processes.
 func removeStaleSpawnerCgroups(bases map[string]string, key string) {
 	entries, err := os.ReadDir(bases[key])
 	if err != nil {

@@ -175,7 +175,8 @@ func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits
 	return w
 }
 
-// newLeaseSharedMemoryFile returns a shared memory file like the one from which workers read when the node's lease expires.
+// newLeaseSharedMemoryFile returns a shared memory file like the one from which workers read the deadline of
+// the node's lease.
 func newLeaseSharedMemoryFile(t testing.TB) *os.File {
 	t.Helper()
 	page, err := lease.NewPage()

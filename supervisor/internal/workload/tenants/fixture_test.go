@@ -222,7 +222,8 @@ func (n *managerFixture) assignTenantToLocalNode() {
 	n.propose(&command.Assign{Moves: []command.Move{{Tenant: "acme", To: "n1", Voters: []command.Replica{{Node: "n1", DiskID: "r-n1"}}}}})
 }
 
-// changeTenantOwner changes the owner of the test tenant acme, to cause a configuration change, and returns the new revision.
+// changeTenantOwner changes the owner of the test tenant acme, to cause a configuration change, and returns the
+// new revision.
 func (n *managerFixture) changeTenantOwner() uint64 {
 	n.Helper()
 	object := tenantObject("acme")

@@ -62,7 +62,7 @@ func (l *lifecycle) flushUsage(ctx context.Context) (lastSeq uint64) {
 }
 
 // processWithUnflushedUsage returns the current worker process if it should be asked for pending usage receipts.
-// Otherwise it returns nil and the sequence number that flush should report without asking.
+// Otherwise it returns nil and the sequence number that flushUsage should report without asking.
 func (l *lifecycle) processWithUnflushedUsage() (inst *workerInstance, cachedSeq uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 )
 
 // maxJournalTakeoverAttempts limits how many epochs (fencing numbers for a tenant's journal) one worker start may try.
-// Another attempt is needed whenever a replica has already accepted a higher epoch. The limit exceeds the
+// Another attempt is needed whenever a replica has already promised a higher epoch. The limit exceeds the
 // number of replicas, so each can refuse once.
 const maxJournalTakeoverAttempts = 8
 
@@ -89,7 +89,7 @@ func (w *worker) sendStart(dataKey []byte) error {
 }
 
 // takeOverJournal begins an epoch, fails the journal over to this node and returns the Serve message. If a
-// replica has accepted a newer epoch, because an older state was restored, it tries again with an epoch
+// replica has promised a newer epoch, because an older state was restored, it tries again with an epoch
 // above that one. The state refuses any epoch that this node may not begin.
 func (w *worker) takeOverJournal(ctx context.Context, publicKey []byte, onEpoch func(bulkhead.Epoch)) (control.Serve, error) {
 	// If the journal has no replicas, only the tenant's epoch file still has the highest epoch used after an older
@@ -127,7 +127,7 @@ func (w *worker) beginEpoch(
 
 	previous, exclusiveSince := w.env.dirs.readEpoch(w.id)
 	if epoch != previous+1 {
-		exclusiveSince = time.Now().UnixMilli() // another node has run the tenant since this node last did
+		exclusiveSince = time.Now().UnixMilli() // another node may have run the tenant in between
 	}
 	if err := w.env.dirs.writeEpoch(w.id, epoch, exclusiveSince); err != nil {
 		return control.Serve{}, err

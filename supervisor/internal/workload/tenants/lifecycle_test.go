@@ -287,7 +287,7 @@ func TestCrashedWorkerRestartsWithoutARequest(t *testing.T) {
 		l.requireState(Crashed)
 		l.requireNoStart()
 		time.Sleep(l.host.cfg.RecoverAfter)
-		l.requireStart().result <- nil // the worker is restarted because its journal may hold unbilled usage
+		l.requireStart().result <- nil // the worker is restarted because its journal may hold uncommitted receipts
 		l.requireState(Serving)
 	})
 }

@@ -22,7 +22,7 @@ type fakeReplication struct {
 	mu          sync.Mutex
 	calls       []string
 	failoverErr error
-	// Returns the highest epoch (fencing number) that another replica has accepted; may be nil.
+	// Returns the highest epoch (fencing number) that another replica has promised; may be nil.
 	highestEpochSeenByReplicas func() bulkhead.Epoch
 	replicateErrors            chan error // makes Replicate return an error
 }
@@ -204,7 +204,7 @@ func TestWorkerIsKilledWhenTenantMovesAwayAndRestartedWhenItMovesBack(t *testing
 	if err := n.Recover(); err != nil {
 		t.Fatal(err)
 	}
-	// The worker is not restarted here, because the tenant's new node commits the remaining usage records.
+	// The worker is not restarted here, because the tenant's new node commits the remaining receipts.
 	n.waitForState(Hibernating)
 	if !n.hasUncommittedUsageMarker() {
 		t.Error("the marker was removed although no receipts were committed")
@@ -268,7 +268,7 @@ func TestRequestsAreRefusedAfterLeaseLossUntilNodeRegainsItsLease(t *testing.T) 
 	if err := n.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	n.waitForState(Serving) // the killed worker restarts, because its journal may hold unbilled usage
+	n.waitForState(Serving) // the killed worker restarts, because its journal may hold uncommitted receipts
 }
 
 func TestWorkerReadsNodeLeaseDeadlineFromSharedMemory(t *testing.T) {

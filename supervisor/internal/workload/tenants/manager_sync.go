@@ -72,7 +72,7 @@ func (m *Manager) syncEntry(entry *tenantEntry, view *state.View) {
 }
 
 // startWorkersWithPendingJournalWork starts the workers that have work to do without a request, among the given
-// tenants of this node. A tenant that last ran on another node may have unfinished upstream requests and
+// tenants of this node. A tenant that last ran on another node may have unfinished attempts and
 // uncommitted receipts in its journal. A tenant with learners (new, nonvoting replicas) has to copy its
 // journal to them.
 func (m *Manager) startWorkersWithPendingJournalWork(view *state.View, ids []bulkhead.TenantID) {

@@ -15,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The price list entry that a usage receipt refers to must apply to the request and must reproduce its cost exactly,
+// The price book entry that a usage receipt refers to must apply to the request and must reproduce its cost exactly,
 // even after the price book has been replaced.
 func TestRequestCostCanBeRecomputedFromRecordedPriceListVersion(t *testing.T) {
 	type charge struct {

@@ -18,7 +18,7 @@ type Replication interface {
 	Replicated(tenant bulkhead.TenantID) bool
 	// Failover brings this node's replica of the journal up to date and fences earlier epochs, whose
 	// records are no longer acknowledged. When it returns nil, the worker may use the journal's files.
-	// The error is an *EpochSupersededError if a replica has already accepted a newer epoch.
+	// The error is an *EpochSupersededError if a replica has already promised a newer epoch.
 	Failover(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) error
 	// Replicate sends the worker's writes from workerConn to the replicas and acknowledges them; see
 	// control.ReadChunk. It returns nil when the connection is closed. It also returns when ctx ends, or
@@ -29,7 +29,7 @@ type Replication interface {
 	Forget(tenant bulkhead.TenantID, epoch bulkhead.Epoch) error
 }
 
-// EpochSupersededError means that a replica of the journal has already accepted the epoch (fencing number) that was
+// EpochSupersededError means that a replica of the journal has already promised the epoch (fencing number) that was
 // begun, or a newer one. After an older state was restored, Promised may exceed every epoch in the
 // state. Only an epoch above Promised can continue the journal.
 type EpochSupersededError struct {

@@ -28,7 +28,7 @@ type Status struct {
 	Counts    Counts
 	Egress    egress.Stats
 
-	// Targets lists the upstream models to which the worker has routed requests, as reported by the worker.
+	// Targets lists the route targets to which the worker has sent requests, as reported by the worker.
 	Targets []control.TargetStatus
 
 	// LimitUsedRatio is the used fraction of the tenant's most exhausted limit, from 0 to 1, as last
