@@ -172,6 +172,6 @@ type Fatal struct {
 type ArchiveDue struct{}
 
 // HeaderBundle is the response header that describes a file of usage receipts that the worker hands over for
-// archiving. Its value has three fields: the journal sequence number of the last receipt, that receipt's creation
+// archiving. Its value has three fields: the journal sequence number of the last receipt, that receipt's SettledAt
 // time in Unix milliseconds, and the root hash of the bundle's receipts in hex.
 const HeaderBundle = "X-Bundle"

@@ -58,10 +58,10 @@ type Receipt struct {
 	FirstMS   int64 `json:"first_ms,omitempty"` // time from arrival to the first byte of the response
 	Stream    bool  `json:"stream,omitempty"`
 	Clamped   int64 `json:"clamped,omitempty"` // max output tokens, if the gateway imposed a maximum
-	// For GPU slice usage: name of the SliceClaim that reserved the slice.
+	// For GPU or CPU slice usage: name of the SliceClaim that reserved the slice.
 	Claim    string `json:"claim,omitempty"`
-	Interval string `json:"interval,omitempty"` // only for GPU slice usage: ID of the charged time interval
-	// Milliseconds of GPU slice time that are charged; 0 in the receipt of a request.
+	Interval string `json:"interval,omitempty"` // slice usage only: ID of the charged time interval
+	// Milliseconds of GPU or CPU slice time that are charged; 0 in the receipt of a request.
 	HeldMS  int64  `json:"held_ms,omitempty"`
 	Profile string `json:"profile,omitempty"` // slice usage only: MIG profile, GPU model or "cpu"
 

@@ -59,7 +59,7 @@ type Totals struct {
 	Unpriced    int64          `json:"unpriced,omitempty"`    // number of receipts without a price; not included in Cost
 	Unknown     int64          `json:"unknown,omitempty"`     // number of attempts with an unknown outcome; not included in Cost
 	UnknownCost bulkhead.Total `json:"unknown_cost,omitzero"` // upper bound of the cost of the Unknown attempts
-	HeldMS      int64          `json:"held_ms,omitempty"`     // milliseconds during which the tenant held a GPU slice
+	HeldMS      int64          `json:"held_ms,omitempty"`     // milliseconds during which the tenant held a GPU or CPU slice
 	Estimated   int64          `json:"estimated,omitempty"`   // tokens in receipts whose usage is partly estimated
 	Suspect     int64          `json:"suspect,omitempty"`     // number of receipts that omit implausible usage
 	// Manual corrections of the cost, negative for a refund; not in Cost.

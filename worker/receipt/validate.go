@@ -18,8 +18,8 @@ const (
 	maxCurrencyLen        = 16  // maximum length of a currency name
 	maxModelLen           = 128 // maximum length of a model name
 	maxTextLen            = 256 // maximum length of free text, such as a key owner, user or feature tag
-	maxPriceBookLen       = 84  // maximum length of a price book's name with its version
-	maxUsageIntervalIDLen = 200 // maximum length of the ID of a GPU slice usage interval
+	maxPriceBookLen       = 84  // maximum length of a price book's name with its generation
+	maxUsageIntervalIDLen = 200 // maximum length of the ID of a slice usage interval
 )
 
 // maxUnixMillis is the last millisecond of the year 9999, in Unix milliseconds.
@@ -99,7 +99,7 @@ func (r *Receipt) validateStrings() error {
 	return nil
 }
 
-// validateSliceUsage checks that r has either the fields of a request or those of billed GPU slice time, but not
+// validateSliceUsage checks that r has either the fields of a request or those of billed slice time, but not
 // both. MaxReceipt relies on this.
 func (r *Receipt) validateSliceUsage() error {
 	isSliceUsage := r.HeldMS > 0

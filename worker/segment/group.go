@@ -190,8 +190,8 @@ func parseSectorHeader(b []byte, seed uint32) (s sectorHeader, ok bool) {
 
 const maxSectorsPerGroup = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
 
-// acceptAsNextSectorOfGroup reports whether b is sector number i of the group that starts with record seq. For the first
-// sector it stores the header in h, and later sectors must agree with it.
+// acceptAsNextSectorOfGroup reports whether b is sector number i of the group that starts with record seq. For the
+// first sector it stores the header in h, and later sectors must agree with it.
 func (h *sectorHeader) acceptAsNextSectorOfGroup(i int, seq uint64, b []byte, seed uint32) bool {
 	header, ok := parseSectorHeader(b, seed)
 	if i == 0 {

@@ -201,8 +201,8 @@ func (adm *Admission) unknownOutcomeReceipt(reservedCost bulkhead.Money) receipt
 	return r
 }
 
-// waitUntilAttemptRecordDurable waits until the journal record that announces the current upstream attempt is durable. If that fails
-// or ctx has ended, it ends the request with a final receipt and returns an alreadySettledError.
+// waitUntilAttemptRecordDurable waits until the journal record that announces the current upstream attempt is durable.
+// If that fails or ctx has ended, it ends the request with a final receipt and returns an alreadySettledError.
 func (adm *Admission) waitUntilAttemptRecordDurable(ctx context.Context) error {
 	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), durabilityTimeout)
 	defer cancel()
@@ -261,8 +261,8 @@ func (adm *Admission) MaxOutput() int64 { return adm.reservation.MaxOutput }
 
 // EnsureOutput makes sure that the tokens reserved against the limits cover the output tokens that the stream has
 // generated so far, and reserves more if necessary. If only the reservations of other requests are in the way, it
-// waits up to reservationIncreaseTimeout for them, ahead of all requests that are not admitted yet. If it returns false, the
-// caller must end the stream.
+// waits up to reservationIncreaseTimeout for them, ahead of all requests that are not admitted yet. If it returns
+// false, the caller must end the stream.
 func (adm *Admission) EnsureOutput(ctx context.Context, output int64) bool {
 	if adm.TryExtend(output) {
 		return true
@@ -319,8 +319,8 @@ const (
 	// reservationIncrementTokens is the preferred number of tokens by which the reservation of a running stream is raised.
 	// Each extension writes a journal record.
 	reservationIncrementTokens = 512
-	// reservationIncreaseTimeout is how long a stream may pause to wait for the limits to allow more output tokens, before it is
-	// ended.
+	// reservationIncreaseTimeout is how long a stream may pause to wait for the limits to allow more output tokens,
+	// before it is ended.
 	reservationIncreaseTimeout = 5 * time.Second
 )
 

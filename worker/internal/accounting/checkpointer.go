@@ -235,8 +235,8 @@ func (c *checkpointer) lastDeletableJournalSeq() uint64 {
 	return min(c.replayFromSeq-1, c.ledgerCommittedSeq)
 }
 
-// unfinishedAttemptTracker tracks the journal records of upstream attempts that have started but have no receipt yet, so that a
-// checkpoint knows where recovery must start. add is called under the journal's lock.
+// unfinishedAttemptTracker tracks the journal records of upstream attempts that have started but have no receipt yet,
+// so that a checkpoint knows where recovery must start. add is called under the journal's lock.
 type unfinishedAttemptTracker struct {
 	mu sync.Mutex
 	// Sequence number of the record that announced the newest attempt, by reservation ID.

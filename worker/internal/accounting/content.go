@@ -23,9 +23,9 @@ type Content struct {
 // MaxContentSize is the maximum size of each text of a Content, in bytes.
 const MaxContentSize = 64 << 10
 
-// hasSpaceToLogPromptAndResponse reports whether size more bytes of prompts and responses may be logged. They may fill at most
-// a quarter of the journal's disk quota. They are also dropped if the ledger or the archive is so far behind that
-// the journal may need the space for receipts.
+// hasSpaceToLogPromptAndResponse reports whether size more bytes of prompts and responses may be logged. They may fill
+// at most a quarter of the journal's disk quota. They are also dropped if the ledger or the archive is so far behind
+// that the journal may need the space for receipts.
 func (a *Accountant) hasSpaceToLogPromptAndResponse(size int64) bool {
 	indexed, seq := a.requestLogIndexer.contentSize()
 	// Upper bound of the logged bytes that the request log has not counted yet.
@@ -34,8 +34,8 @@ func (a *Accountant) hasSpaceToLogPromptAndResponse(size int64) bool {
 	return indexed+unindexed+size <= quota/4 && a.journal.BytesAfter(a.lastDeletableRecordSeq()) <= quota/8*5
 }
 
-// logPromptAndResponse appends the prompt and response of a request to the journal, ahead of its receipt. It returns the
-// sequence number of the prompt's record, or 0 if they could not be logged.
+// logPromptAndResponse appends the prompt and response of a request to the journal, ahead of its receipt. It returns
+// the sequence number of the prompt's record, or 0 if they could not be logged.
 func (a *Accountant) logPromptAndResponse(request bulkhead.RequestID, c *Content) (first uint64) {
 	size := int64(len(c.Prompt) + len(c.Response))
 	if !a.hasSpaceToLogPromptAndResponse(size) {
@@ -132,8 +132,8 @@ func (q *logQueryPostProcessor) readContent(r *receipt.Receipt, line []byte) (*C
 	return q.contentByRequest[r.Request], nil
 }
 
-// loggedPromptSeqOf returns the journal sequence number of a request's logged prompt (receipt.Details.ContentSeq), given
-// the request's JSON-encoded details or its request log entry.
+// loggedPromptSeqOf returns the journal sequence number of a request's logged prompt (receipt.Details.ContentSeq),
+// given the request's JSON-encoded details or its request log entry.
 func loggedPromptSeqOf(details []byte) uint64 {
 	var f struct{ Content uint64 }
 	_ = json.Unmarshal(details, &f) // fails only if details is empty

@@ -25,7 +25,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// testKeyLimitScope is the project, environment and service account of the API key key_bot in accountingtest.TenantConfig.
+// testKeyLimitScope is the project, environment and service account of the API key key_bot in
+// accountingtest.TenantConfig.
 var testKeyLimitScope = limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}
 
 // countForTestMode returns full, or short if the tests run with -short.
@@ -91,8 +92,8 @@ func mustOpen(t testing.TB, cfg Config) *Accountant {
 	return a
 }
 
-// openFixtureWithConfig opens an Accountant and begins a new epoch in the ledger. The Accountant is closed when the test
-// ends.
+// openFixtureWithConfig opens an Accountant and begins a new epoch in the ledger. The Accountant is closed when the
+// test ends.
 func openFixtureWithConfig(t testing.TB, cfg Config, ledger *accountingtest.Ledger) *fixture {
 	t.Helper()
 	a := mustOpen(t, cfg)

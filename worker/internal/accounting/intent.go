@@ -29,9 +29,9 @@ type intent struct {
 
 const (
 	intentVersion = 1
-	// statusAttemptAwaitsReplication is the status in the journal record that announces an upstream attempt, if the attempt
-	// may start only after that record is replicated. If a failover loses such a record, nothing was sent to the
-	// provider.
+	// statusAttemptAwaitsReplication is the status in the journal record that announces an upstream attempt, if the
+	// attempt may start only after that record is replicated. If a failover loses such a record, nothing was sent to
+	// the provider.
 	statusAttemptAwaitsReplication = http.StatusServiceUnavailable
 )
 

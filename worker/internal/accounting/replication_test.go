@@ -40,7 +40,7 @@ func (f *fixture) tryAdmit() (*Admission, error) {
 
 // Before a request is sent upstream, its journal record must reach the replicas if a rate limit, a budget or the
 // dedicated tier applies. Otherwise it only has to reach the local disk.
-func TestRequestWaitsForJournalReplicationOnlyIfTenantHasLimitsOrDedicatedTier(t *testing.T) {
+func TestRateLimitBudgetOrDedicatedTierMakesRequestWaitForReplication(t *testing.T) {
 	one, many := int64(1000), bulkhead.Money(1e12)
 	for name, c := range map[string]struct {
 		limits *manifest.Limits

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// maxFeedbackScoresPerRequest is how many times a client can submit a feedback score for one request. Scores do not count
-// against any rate limit or budget, so this constant bounds their disk usage.
+// maxFeedbackScoresPerRequest is how many times a client can submit a feedback score for one request. Scores do not
+// count against any rate limit or budget, so this constant bounds their disk usage.
 const maxFeedbackScoresPerRequest = 10
 
 // RecordScore sets the feedback score of a finished request, replacing any earlier score. On success, the

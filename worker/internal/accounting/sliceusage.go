@@ -15,15 +15,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// SliceShare is the part of a GPU slice's billed time that is charged to one scope (project, environment, account
+// SliceShare is the part of a slice's billed time that is charged to one scope (project, environment, account
 // and API key). The zero Scope stands for idle time.
 type SliceShare struct {
 	limits.Scope
 	Millis int64
 }
 
-// RecordSliceUsage charges the tenant for a time interval during which it held a GPU slice. split must divide the
-// given milliseconds into shares that add up to them, and each share gets a receipt. day is the date of
+// RecordSliceUsage charges the tenant for a time interval during which it held a GPU or CPU slice. split must divide
+// the given milliseconds into shares that add up to them, and each share gets a receipt. day is the date of
 // usage.From. On success, the receipts are as durable as after Settle.
 //
 // Each interval is charged once. If a crash or an error interrupts a call, the next call with the same
@@ -89,7 +89,7 @@ func (a *Accountant) appendGPUSliceUsageReceipts(usage control.SliceUsage, templ
 	return nil
 }
 
-// sliceBillingProgress tracks which intervals of GPU slice usage have been charged, so that none is charged twice. The
+// sliceBillingProgress tracks which intervals of slice usage have been charged, so that none is charged twice. The
 // intervals are numbered within named sequences. The progress changes only with journal records, so a replay
 // reproduces it. It is locked while such records are appended.
 type sliceBillingProgress struct {
@@ -97,14 +97,14 @@ type sliceBillingProgress struct {
 	lastChargedIntervalBySeries map[string]chargedInterval // by sequence name; see control.SliceUsage.ID
 }
 
-// chargedInterval is the newest interval of GPU slice usage, within one numbered sequence of intervals, that has a
+// chargedInterval is the newest interval of slice usage, within one numbered sequence of intervals, that has a
 // receipt. All earlier intervals of the sequence are fully charged.
 type chargedInterval struct {
 	number        uint64 // number of the interval within its sequence
 	chargedMillis int64  // part of the interval that is charged
 }
 
-// add advances the progress by the GPU slice time that the receipt r charges. It ignores receipts of requests.
+// add advances the progress by the slice time that the receipt r charges. It ignores receipts of requests.
 func (p *sliceBillingProgress) add(r *receipt.Receipt) {
 	if r.HeldMS == 0 {
 		return
@@ -130,7 +130,7 @@ func (p *sliceBillingProgress) add(r *receipt.Receipt) {
 // receipts before the checkpoint.
 const sliceProgressHeaderSize = 2 * 8
 
-// replay updates how far GPU slice usage has been charged from r. Crash recovery calls it for each journal record in
+// replay updates how far slice usage has been charged from r. Crash recovery calls it for each journal record in
 // order.
 func (p *sliceBillingProgress) replay(r journal.Record) error {
 	if r.Kind == journal.KindSliceUsage {
@@ -149,7 +149,7 @@ func (p *sliceBillingProgress) replay(r journal.Record) error {
 	return nil
 }
 
-// writeSliceBillingProgress saves in the journal how far GPU slice usage has been charged, with one KindSliceProgress
+// writeSliceBillingProgress saves in the journal how far slice usage has been charged, with one KindSliceProgress
 // record for each sequence of usage intervals.
 func (a *Accountant) writeSliceBillingProgress() error {
 	a.sliceBillingProgress.Lock()

@@ -171,9 +171,9 @@ func (s *failoverScenario) saveLostRecords(dir string) {
 	s.lostRecordFilesByName[name] = suffix
 }
 
-// runWorkerAfterFailover simulates the worker that takes over the journal in dir. It imports a random subset of the files of
-// lost records and then crashes. It returns the directory from which the next worker starts, which sometimes lacks
-// the imported records.
+// runWorkerAfterFailover simulates the worker that takes over the journal in dir. It imports a random subset of the
+// files of lost records and then crashes. It returns the directory from which the next worker starts, which sometimes
+// lacks the imported records.
 func (s *failoverScenario) runWorkerAfterFailover(dir string, serveRequests bool) (nextDir string) {
 	f := openWithReplica(s.t, dir, s.ledger, nil)
 	defer f.Close()

@@ -67,8 +67,8 @@ func (s *queryServer) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveFlushReceipts starts sending all pending receipts to the ledger, and responds with the journal sequence number of
-// the last one.
+// serveFlushReceipts starts sending all pending receipts to the ledger, and responds with the journal sequence number
+// of the last one.
 func (s *queryServer) serveFlushReceipts(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprint(w, s.accountant.FlushReceipts())
 }

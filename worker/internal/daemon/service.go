@@ -184,8 +184,8 @@ func (s *service) sendReceipts(interval time.Duration) {
 	}
 }
 
-// sendReceiptBatch sends the next batch of receipts, if there is one, and reports whether it did. If pipelined is set, it
-// does so even if the previous batch has not been acknowledged.
+// sendReceiptBatch sends the next batch of receipts, if there is one, and reports whether it did. If pipelined is set,
+// it does so even if the previous batch has not been acknowledged.
 func (s *service) sendReceiptBatch(pipelined bool) bool {
 	raw, err := s.worker.accountant.NextBatch(s.worker.signingKey, pipelined)
 	if err != nil {

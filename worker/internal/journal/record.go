@@ -36,7 +36,7 @@ const (
 	// KindRefuse holds the receipt of a request that ended while no upstream attempt was running, for example
 	// because it was refused.
 	KindRefuse Kind = 'F'
-	// KindSliceUsage holds a receipt for the time during which the tenant held a GPU slice.
+	// KindSliceUsage holds a receipt for the time during which the tenant held a GPU or CPU slice.
 	KindSliceUsage Kind = 'G'
 
 	// KindCheckpoint identifies a checkpoint of the limit counters. Recovery reads it first.
@@ -68,8 +68,8 @@ func (k Kind) IsReceipt() bool {
 	return k == KindSettle || k == KindRefuse || k == KindUnknown || k == KindSliceUsage
 }
 
-// isAttemptOrReceipt reports whether records of kind k announce an upstream attempt or hold a receipt. The data of such records
-// is limited to MaxRequestData bytes.
+// isAttemptOrReceipt reports whether records of kind k announce an upstream attempt or hold a receipt. The data of
+// such records is limited to MaxRequestData bytes.
 func (k Kind) isAttemptOrReceipt() bool { return k == KindIntent || k == KindExtend || k.IsReceipt() }
 
 // allowsLargeData reports whether records of kind k hold up to MaxData bytes of the caller's data.
@@ -123,8 +123,9 @@ const maxReceiptWriteBytes = segment.GroupHeaderSize + 2*recordHeaderSize + MaxD
 // receipt can always be written.
 const reservedBytesPerReceipt = int64(maxReceiptWriteBytes+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
-// diskBytesReservedForInternalRecords is the disk space reserved for records that no request causes, in bytes: the start of a
-// new worker process, the deletion of old segments, and a few receipts for requests that a crash interrupted.
+// diskBytesReservedForInternalRecords is the disk space reserved for records that no request causes, in bytes: the
+// start of a new worker process, the deletion of old segments, and a few receipts for requests that a crash
+// interrupted.
 const diskBytesReservedForInternalRecords = 4 * reservedBytesPerReceipt
 
 var errMalformedRecord = errors.New("malformed record")

@@ -291,8 +291,8 @@ func (j *Journal) findChainHashAt(state *recoveryState, seq uint64) error {
 // rewriteChunkSize is the number of bytes that repair rewrites at once.
 const rewriteChunkSize = 128 << 10
 
-// repairNewestSegment zeroes the remains of an interrupted write at the end of the newest segment, writes the records that may not
-// be synced again, and syncs the file. It then positions the writer at the end.
+// repairNewestSegment zeroes the remains of an interrupted write at the end of the newest segment, writes the records
+// that may not be synced again, and syncs the file. It then positions the writer at the end.
 func (j *Journal) repairNewestSegment(state *recoveryState) error {
 	if state.tornWriteEndOffset > state.end.off {
 		j.log.Warn("discarding a torn write at the end of the journal",

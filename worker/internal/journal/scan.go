@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// recordGroupScanner reads and decrypts one segment file in order, one group at a time. A group holds the records of one
-// disk write.
+// recordGroupScanner reads and decrypts one segment file in order, one group at a time. A group holds the records of
+// one disk write.
 type recordGroupScanner struct {
 	*segment.Reader
 	sealer    *sealer

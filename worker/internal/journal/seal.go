@@ -95,8 +95,8 @@ func (k *keyring) newSealer(h *segment.Header) (*sealer, error) {
 	return &sealer{aead: aead, firstSeq: h.First, checksumSeed: h.Seed()}, nil
 }
 
-// setNonceAndAssociatedData sets the nonce and associated data for encrypting or decrypting the group of records g, and returns its
-// encoded header. length is the size of the ciphertext, and before is the hash chain's value before g.
+// setNonceAndAssociatedData sets the nonce and associated data for encrypting or decrypting the group of records g,
+// and returns its encoded header. length is the size of the ciphertext, and before is the hash chain's value before g.
 func (s *sealer) setNonceAndAssociatedData(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint64(s.nonce[:], g.Incarnation)
 	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.firstSeq))

@@ -204,9 +204,9 @@ func (j *Journal) lowSpaceError(err error) error {
 	return fmt.Errorf("%w: prepare segment in %s: %w", ErrLowSpace, filepath.Base(j.cfg.Dir), err)
 }
 
-// nextPreallocationSizeLocked returns the size in bytes of the next segment file to preallocate: segmentGrowthFactor times
-// the previous size, limited by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the quota
-// is used up.
+// nextPreallocationSizeLocked returns the size in bytes of the next segment file to preallocate: segmentGrowthFactor
+// times the previous size, limited by Config.SegmentBytes and the remaining quota. It fails with ErrLowSpace if the
+// quota is used up.
 func (j *Journal) nextPreallocationSizeLocked() (int64, error) {
 	last := j.segments[len(j.segments)-1].Size
 	if n := len(j.preallocatedSegments); n > 0 {

@@ -170,8 +170,9 @@ func (j *Journal) writeRecordGroup(b *batch, from int) (n int, err error) {
 	return n, nil
 }
 
-// countRecordsThatFit returns how many records of b, starting at index from, fit into one disk write (a group) that takes at
-// most room bytes on disk. A record is never separated from the diagnostic details that were appended with it.
+// countRecordsThatFit returns how many records of b, starting at index from, fit into one disk write (a group) that
+// takes at most room bytes on disk. A record is never separated from the diagnostic details that were appended with
+// it.
 func (b *batch) countRecordsThatFit(from int, room int64) int {
 	end := len(b.recordEnds)
 	for _, update := range b.headerUpdates {

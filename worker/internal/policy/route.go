@@ -60,8 +60,8 @@ func shorterTimeLimit(limit time.Duration, text string) time.Duration {
 }
 
 var (
-	// providerToolsStrippedByDefault lists provider-run tools that are removed from a request by default instead of causing a
-	// refusal, because coding agents offer them on their own initiative and work without them.
+	// providerToolsStrippedByDefault lists provider-run tools that are removed from a request by default instead of
+	// causing a refusal, because coding agents offer them on their own initiative and work without them.
 	providerToolsStrippedByDefault = []string{"web_search", "web_fetch", "image_generation"}
 
 	// clientTools are executed by the client, so they are allowed by default.

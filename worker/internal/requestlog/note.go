@@ -44,8 +44,8 @@ func ParseNote(r journal.Record) Note {
 	return Note{Kind: r.Kind, Request: bulkhead.RequestID(r.Data[:requestIDSize]), Data: r.Data[requestIDSize:]}
 }
 
-// addLoggedTextOrScore indexes a logged prompt, response or feedback score from the journal record seq. It stores a score in
-// the database, and keeps a text in memory until the request's receipt arrives.
+// addLoggedTextOrScore indexes a logged prompt, response or feedback score from the journal record seq. It stores a
+// score in the database, and keeps a text in memory until the request's receipt arrives.
 func (b *batch) addLoggedTextOrScore(seq uint64, n Note) error {
 	texts, hasPrompt := b.store.textsAwaitingReceipt[n.Request]
 	switch {
@@ -65,8 +65,8 @@ func (b *batch) addLoggedTextOrScore(seq uint64, n Note) error {
 	return nil
 }
 
-// latestFeedbackScore returns the data and the journal sequence number of the latest feedback score that a client gave a
-// request. data is nil if there is none.
+// latestFeedbackScore returns the data and the journal sequence number of the latest feedback score that a client gave
+// a request. data is nil if there is none.
 func (s *store) latestFeedbackScore(txn *badger.Txn, id bulkhead.RequestID) (data []byte, seq uint64, err error) {
 	key := append([]byte{scorePrefix}, id...)
 	item, err := txn.Get(key)
@@ -85,8 +85,8 @@ func (s *store) latestFeedbackScore(txn *badger.Txn, id bulkhead.RequestID) (dat
 	return nil, 0, fmt.Errorf("%w: score of %s", errDamaged, id)
 }
 
-// staleFeedbackScoreKeys returns up to limit database keys of feedback scores that are damaged or whose journal record precedes
-// oldest. It stops at the first score that is neither.
+// staleFeedbackScoreKeys returns up to limit database keys of feedback scores that are damaged or whose journal record
+// precedes oldest. It stops at the first score that is neither.
 func (s *store) staleFeedbackScoreKeys(txn *badger.Txn, oldest uint64, limit int) (keys [][]byte) {
 	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{scorePrefix}})
 	defer it.Close()

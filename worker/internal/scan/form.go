@@ -76,8 +76,8 @@ func isURLPart(name string, value []byte) bool {
 // documentsPerSearchUnit is the number of documents that Cohere ranks for one search unit.
 const documentsPerSearchUnit = 100
 
-// estimateBillingUnits estimates how many billing units, such as images or searches, the request uses, and stores the number in
-// d.Units. unit is the unit in which the endpoint is charged.
+// estimateBillingUnits estimates how many billing units, such as images or searches, the request uses, and stores the
+// number in d.Units. unit is the unit in which the endpoint is charged.
 func (d *Summary) estimateBillingUnits(unit bulkhead.Class, body []byte) {
 	switch unit {
 	case bulkhead.ClassImages:

@@ -86,8 +86,8 @@ func (k *keySet) insert(object uint32, at int) bool {
 	}
 }
 
-// firstHashTableIndex returns the position in the hash table at which the search for e starts. It mixes in the number of
-// the key's JSON object, so that many objects with the same keys spread over the index.
+// firstHashTableIndex returns the position in the hash table at which the search for e starts. It mixes in the number
+// of the key's JSON object, so that many objects with the same keys spread over the index.
 func (k *keySet) firstHashTableIndex(e hashTableEntry) int {
 	return int(e.hash^e.objectNumber*0x9e3779b1) & (len(k.hashTable) - 1)
 }

@@ -15,9 +15,9 @@ const (
 	MaxNumber = 1024    // length of a number in bytes
 )
 
-// toolDefinitionPromptOverheadBytes is added to the PromptBytes of a request with tools. Providers wrap tool definitions in
-// instructions (346 to 530 tokens at Anthropic, about 150 in Qwen's template), which an estimate from the size of a
-// small body would miss.
+// toolDefinitionPromptOverheadBytes is added to the PromptBytes of a request with tools. Providers wrap tool
+// definitions in instructions (346 to 530 tokens at Anthropic, about 150 in Qwen's template), which an estimate from
+// the size of a small body would miss.
 const toolDefinitionPromptOverheadBytes = 1024
 
 // PreviousResponseID is the field with which a request continues a stored response.
