@@ -19,7 +19,7 @@ import (
 
 // The erasure of a tenant's data resumes after the node is killed at any step. It destroys nothing before the
 // tenant's owner has downloaded the data export or during a legal hold, and it ends with exactly one signed
-// certificate of erasure.
+// certificate of destruction.
 func TestTenantErasureResumesAfterCrashes(t *testing.T) {
 	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/openai/openai-go/v3"
 )
 
-// startModelHostingNode starts a node that is configured to run self-hosted models with the fake model server.
+// startModelHostingNode starts a node that is configured to run hosted models with the fake model server.
 func startModelHostingNode(t *testing.T) *node {
 	t.Helper()
 	n := startServer(t, "engines: ["+programDir()+"]")
@@ -33,7 +33,7 @@ func (n *node) skipUnlessCanHostModels() {
 	}
 }
 
-// createTenantWithHostedModel creates a tenant with the self-hosted model "notes", which responds with the text "the
+// createTenantWithHostedModel creates a tenant with the hosted model "notes", which responds with the text "the
 // notes of <tenant>". The parameters options and more are passed to applyHostedModel.
 func (n *node) createTenantWithHostedModel(tenant, options, more string) testbed.APIKey {
 	n.t.Helper()
@@ -43,7 +43,7 @@ func (n *node) createTenantWithHostedModel(tenant, options, more string) testbed
 	return key
 }
 
-// applyHostedModel applies the manifests of the self-hosted model "notes", its CPU and memory reservation
+// applyHostedModel applies the manifests of the hosted model "notes", its CPU and memory reservation
 // (SliceClaim) and its route. options holds YAML list items for the server's command line, each followed by a
 // comma. more is appended to the model's spec.
 func (n *node) applyHostedModel(tenant, options, more string) {

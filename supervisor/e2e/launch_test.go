@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// productionReadyTenantManifests defines two teams (tenants) that are ready to go into production. Its format arguments are
-// the limits and the models of the first team's test environment, the owner of the second team's account, and the
-// upstream URL.
+// productionReadyTenantManifests defines two teams (tenants) that are ready to go into production. Its format
+// arguments are the limits and the models of the first team's test environment, the owner of the second team's
+// account, and the upstream URL.
 const productionReadyTenantManifests = `kind: Tenant
 metadata: {name: fraud}
 spec: {owner: owner@fraud.example, cost_center: CC-1}
@@ -64,7 +64,7 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 // readinessCheckFinding is one element of `doctor --launch -o json`.
 type readinessCheckFinding struct{ Team, Env, Check, Result, Why string }
 
-// The go-live check, `doctor --launch`, passes for two correctly configured teams and leaves nothing behind
+// The launch check, `doctor --launch`, passes for two correctly configured teams and leaves nothing behind
 // except its requests. The test then breaks one thing at a time, and the check must name it.
 func TestProductionReadinessCheckReportsEachTenantMisconfiguration(t *testing.T) {
 	longParallelTest(t)

@@ -209,7 +209,7 @@ func (n *node) exhaustLimit(key testbed.APIKey, body string) {
 
 // checkTokenLimitExhausted requires the tenant to have used at most limit tokens, and to have no room for
 // another request. The parameter one is the number of tokens per request. An interrupted request counts with
-// all the tokens that were reserved for it: at least one and at most kept.
+// all the tokens that were reserved for it, a number between the parameters one and kept.
 func checkTokenLimitExhausted(t *testing.T, n *node, tenant string, limit, one, kept int64) {
 	t.Helper()
 	var served, broken int64

@@ -135,8 +135,9 @@ spec: {owner: o@bank.example}
 	return team, keys
 }
 
-// checkMigratedKeyWorksWithEveryModel applies the YAML manifests in team, with every provider pointed at the URL upstream. It then
-// imports the key file keys, and calls each model with old, the client's API key from the previous gateway.
+// checkMigratedKeyWorksWithEveryModel applies the YAML manifests in team, with every provider pointed at the URL
+// upstream. It then imports the key file keys, and calls each model with old, the client's API key from the previous
+// gateway.
 func (n *node) checkMigratedKeyWorksWithEveryModel(team, keys, old, upstream string, secrets map[string]string) {
 	n.t.Helper()
 	objects, err := documents.Objects("team", strings.NewReader(team))

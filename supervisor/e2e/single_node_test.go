@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// A provider is renamed while the worker still holds usage records that it has not sent to the ledger. They
+// A provider is renamed while the worker still holds receipts that it has not sent to the ledger. They
 // must be billed under the old name, whatever the size of the cluster.
 func TestUsageKeepsTheNameOfADeletedProvider(t *testing.T) {
 	check := func(t *testing.T, n *node) {

@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// delayedUsageFlushConfig makes workers send their usage records so rarely that only an explicit flush gets them
+// delayedUsageFlushConfig makes workers send their receipts so rarely that only an explicit flush gets them
 // into a report.
 const delayedUsageFlushConfig = "worker: {receipt_interval: 60s}"
 
@@ -23,8 +23,8 @@ func (n *node) requireUsageWithoutWaiting(tenant string, requests int64, more ..
 	n.t.Fatalf("want %d requests of %s, the report has %+v", requests, tenant, rows)
 }
 
-// Requesting a usage report makes the workers send their pending usage records. One hanging worker does not
-// hold back the records of other workers.
+// Requesting a usage report makes the workers send their pending receipts. One hanging worker does not
+// hold back the receipts of other workers.
 func TestUsageReportIncludesLatestRequests(t *testing.T) {
 	t.Parallel()
 	n, upstream := startServer(t, delayedUsageFlushConfig), startUpstream(t)

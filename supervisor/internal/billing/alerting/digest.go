@@ -20,8 +20,9 @@ const (
 	maxDailySummaryBytes        = 3 << 10 // size limit of the daily summary, because a compromised worker can report long names
 )
 
-// dailySummaryIfDue returns the summary of yesterday's usage as an alert if it is time to send it, the tenant had
-// usage, and an AlertRule subscribes to it. It sets last.digestDone so that this happens once a day.
+// dailySummaryIfDue returns the summary of yesterday's usage (the digest) as an alert if it is time to send it, the
+// tenant had usage, and an AlertRule subscribes to it. It sets last.dailySummaryHandled so that this happens once
+// a day.
 func (m *Monitor) dailySummaryIfDue(
 	ctx context.Context, view *state.View, t *state.Tenant, last *tenantEvaluationState, now time.Time,
 ) ([]command.Alert, error) {

@@ -75,7 +75,7 @@ type Monitor struct {
 // tenantEvaluationState is the state that carries over from one evaluation of a tenant to the next.
 type tenantEvaluationState struct {
 	day                   string
-	lastEvaluatedUsageSeq uint64 // sequence number of the tenant's last usage record that has been evaluated
+	lastEvaluatedUsageSeq uint64 // journal sequence number up to which the tenant's usage has been evaluated
 	baselines             map[Subject]Baseline
 	dailySummaryHandled   bool // yesterday's usage summary has been queued for sending or is not needed
 }

@@ -146,8 +146,8 @@ func (m *Monitor) SendTest(ctx context.Context, ref manifest.Ref) error {
 	}})
 }
 
-// sendPendingAlertsToSink sends the pending alerts of one destination, oldest first, and records in the cluster state which of
-// them were delivered.
+// sendPendingAlertsToSink sends the pending alerts of one destination, oldest first, and records in the cluster
+// state which of them were delivered.
 func (m *Monitor) sendPendingAlertsToSink(ctx context.Context, s *alertSink, now time.Time) error {
 	var due, sent []command.Alert
 	for _, a := range s.view.Alerts(s.ref.Tenant) {

@@ -27,7 +27,7 @@ type rule struct {
 
 // Thresholds below which the built-in alert rules do not fire.
 const (
-	minDailyCostForSpikeAlert = 5  // lowest daily cost that can count as a spike, in units of the currency
+	minDailyCostForSpikeAlert = 5  // daily cost, in currency units, that a spike or an unusual cost must exceed
 	minRequestsForAlert       = 20 // fewest requests in a day for which the rules that count requests fire
 	minActiveDaysForBaseline  = 14 // days with usage in the last 4 weeks that a comparison with the baseline needs
 	minHistoryDaysForBaseline = 7  // days that must pass after the first use before usage is compared with past usage

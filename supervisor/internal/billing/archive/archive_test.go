@@ -347,7 +347,7 @@ func TestLostArchiveFileIsRebuiltFromTotalsInClusterState(t *testing.T) {
 	}
 }
 
-// Usage records that are committed while an archive file is being replicated stay in the cluster state and go into
+// Receipts that are committed while an archive file is being replicated stay in the cluster state and go into
 // the next file.
 func TestUsageRowsAreDeletedOnlyAfterTheirArchiveFileIsReplicated(t *testing.T) {
 	t.Parallel()
@@ -427,7 +427,7 @@ func TestEachBillingCorrectionAppearsOnExactlyOneMonthlyBill(t *testing.T) {
 	}
 }
 
-// Verification fails for a changed byte, and also for a validly signed monthly bill whose lines do not add up to
+// Verification fails for a changed byte, and also for a validly signed statement whose lines do not add up to
 // its total.
 func TestTamperedBillingStatementFailsVerification(t *testing.T) {
 	t.Parallel()

@@ -63,7 +63,7 @@ func receiptCountsByColumn(r *receipt.Receipt) map[string]int64 {
 	}
 }
 
-// addLine adds the numbers in line, a JSON row of a usage report or of a monthly bill, to the totals.
+// addLine adds the numbers in line, a JSON row of a usage report or of a statement, to the totals.
 func (s totalsByKey) addLine(t *testing.T, tenant, time string, line []byte) {
 	t.Helper()
 	var cells map[string]any
@@ -171,7 +171,7 @@ func (m *monthEndSimulation) commitUsage() {
 	}
 }
 
-// replayBatches submits already committed batches of usage records to Raft again, as happens when a response is lost.
+// replayBatches submits already committed batches of receipts to Raft again, as happens when a response is lost.
 func (m *monthEndSimulation) replayBatches() {
 	for range min(len(m.committedBatches), 3) {
 		b := m.committedBatches[m.rand.IntN(len(m.committedBatches))]
@@ -214,7 +214,7 @@ func (m *monthEndSimulation) reportedTotals() totalsByKey {
 	return got
 }
 
-// This test interleaves new usage, repeated batches of usage records, restarts, failovers and month-end archiving
+// This test interleaves new usage, repeated batches of receipts, restarts, failovers and month-end archiving
 // at random. The report must equal the sum of the receipts in every column throughout, and so must the final
 // statements.
 func TestUsageReportsAndMonthlyBillsEqualSumOfPerRequestUsage(t *testing.T) {

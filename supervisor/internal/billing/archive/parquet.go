@@ -256,7 +256,7 @@ func (c *columnData) sumInto(groupOfRow []int32, rows []state.UsageRow) {
 	}
 }
 
-// readStatement returns the signed monthly bill from the Parquet metadata of a month's final archive file.
+// readStatement returns the signed statement from the Parquet metadata of a month's final archive file.
 func readStatement(file []byte) ([]byte, error) {
 	f, err := parquet.OpenFile(bytes.NewReader(file), int64(len(file)), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
 	if err != nil {

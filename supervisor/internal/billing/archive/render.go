@@ -98,7 +98,7 @@ func sumByCurrency(charges []lineItem) (sums []Sum) {
 //go:embed page.html
 var htmlTemplateText string
 
-// costCenterSection holds the charges of one cost center in the HTML version of a monthly bill.
+// costCenterSection holds the charges of one cost center in the HTML version of a statement.
 type costCenterSection struct {
 	CostCenter string
 	Charges    []lineItem

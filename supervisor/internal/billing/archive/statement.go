@@ -25,7 +25,7 @@ type Statement struct {
 	TimeZone string            `json:"time_zone"`
 	Owner    string            `json:"owner"`
 	ClosedAt time.Time         `json:"closed_at"`
-	Receipts uint64            `json:"receipts"` // number of the tenant's usage receipts when the statement was issued
+	Receipts uint64            `json:"receipts"` // number of the tenant's receipts when the statement was issued
 	Root     string            `json:"root"`     // root of the RFC 6962 Merkle tree of those receipts, in base64
 	Totals   []Total           `json:"totals"`
 	Lines    []json.RawMessage `json:"lines"` // usage report rows; a row of an earlier month is usage that arrived late

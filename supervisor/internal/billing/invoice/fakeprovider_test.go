@@ -69,7 +69,7 @@ func receiptFor(c *fakeprovider.Charge) receipt.Receipt {
 	}
 }
 
-// reconcile adds the usage records in receipts to a ledger and compares it with texts, the contents of a
+// reconcile adds the receipts to a ledger and compares it with texts, the contents of a
 // provider's invoice files.
 func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invoice.Finding {
 	t.Helper()

@@ -173,7 +173,7 @@ func (r *row) serviceTier(columns ...string) string {
 }
 
 // cloudBillingColumns names the columns of a cloud vendor's billing export. Such an export describes each charge in
-// free text, called a meter, such as "gpt 4o 0513 Inp glbl Tokens", "USE1-Claude4.5Sonnet-input-tokens" or
+// free text, such as "gpt 4o 0513 Inp glbl Tokens", "USE1-Claude4.5Sonnet-input-tokens" or
 // "Gemini 2.5 Flash GA Text Input - Predictions".
 type cloudBillingColumns struct {
 	day, cost, currency, category, region string

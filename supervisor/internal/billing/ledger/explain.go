@@ -27,7 +27,7 @@ const (
 	costCauseRequestCount     = 0
 	costCauseModelChoice      = 1
 	costCausePrices           = 6
-	costCauseUnpricedRequests = 7 // the number of requests without a price changed; reported instead of costCausePrices
+	costCauseUnpricedRequests = 7 // replaces costCausePrices if either period has requests without a price
 )
 
 // costCauseLabels describes each cause twice: when it increases the cost and when it decreases it.

@@ -20,11 +20,11 @@ type Cluster interface {
 	State() *state.State
 }
 
-// ErrRejected means that a worker's batch of usage receipts can never be committed, because its signature,
+// ErrRejected means that a worker's batch of receipts can never be committed, because its signature,
 // worker generation (epoch), sequence numbers or content are invalid. Retrying does not help.
 var ErrRejected = errors.New("receipts refused")
 
-// Retry timing for submitting a batch of usage records to Raft while the cluster is unavailable.
+// Retry timing for submitting a batch of receipts to Raft while the cluster is unavailable.
 const (
 	minBackoff      = 50 * time.Millisecond
 	maxBackoff      = 2 * time.Second
@@ -37,10 +37,10 @@ type Archive interface {
 	Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error
 }
 
-// The rate limit for the batches of usage receipts from one tenant's worker. All tenants share the Raft log,
+// The rate limit for the batches of receipts from one tenant's worker. All tenants share the Raft log,
 // so a compromised worker must not be able to fill it.
 const (
-	maxUsageBatchBytesPerSecond = 512 << 10 // per tenant; enough for the hashes of 16,000 usage receipts per second
+	maxUsageBatchBytesPerSecond = 512 << 10 // per tenant; enough for the hashes of 16,000 receipts per second
 	minRateLimitedBatchBytes    = 16 << 10  // the rate limit counts a smaller batch as this many bytes
 )
 

@@ -135,7 +135,7 @@ func TestWorkerMayDeleteBillingRecordsOnlyAfterTheirArchiveIsReplicated(t *testi
 	}
 }
 
-// A compromised worker could try to make the cluster store one archive file per usage receipt. Once its daily
+// A compromised worker could try to make the cluster store one archive file per receipt. Once its daily
 // quota is used up, Archive fetches no small files and only tells the worker which receipts it may delete.
 func TestSmallBillingArchiveFilesAreNotCreatedOnceTenantQuotaIsUsedUp(t *testing.T) {
 	f := admintest.New(t, nil)

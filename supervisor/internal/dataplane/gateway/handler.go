@@ -186,7 +186,7 @@ const (
 )
 
 // admit decides from the headers alone whether the request is accepted. On success, it has
-// reserved one in-flight request and x.reservedBytes of buffer for the tenant. The caller must
+// reserved one in-flight request and x.reservedBufferBytes of buffer for the tenant. The caller must
 // return both with releaseCapacity.
 func (x *exchange) admit() *bulkhead.Error {
 	if x.http1Conn != nil && x.r.Method == rejectionPlaceholderMethod {

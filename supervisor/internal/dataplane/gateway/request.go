@@ -103,7 +103,8 @@ func appendHeaderField(b []byte, name, value string) []byte {
 	return append(b, "\r\n"...)
 }
 
-// appendBodyFramingHeader appends the Content-Length or Transfer-Encoding header and the empty line that ends the headers.
+// appendBodyFramingHeader appends the Content-Length or Transfer-Encoding header and the empty line that ends the
+// headers.
 // length is the body's length in bytes; a negative length means a chunked body.
 func appendBodyFramingHeader(b []byte, length int64) []byte {
 	if length < 0 {

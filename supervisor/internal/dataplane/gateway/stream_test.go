@@ -52,7 +52,7 @@ func TestServerSentEventsAreForwardedWithoutBuffering(t *testing.T) {
 	}
 }
 
-// The tested response sizes are just below, at and above the sizes of the gateway's buffers.
+// The tested response sizes include values near the sizes of the gateway's buffers.
 func TestResponsesAreForwardedUnchanged(t *testing.T) {
 	r := newTestGateway(t, nil)
 	body := ""

@@ -19,10 +19,10 @@ type localAcquireContext struct {
 
 	once     sync.Once
 	delegate context.Context    // the context to which Done and Err delegate; set by start
-	cancel   context.CancelFunc // cancels active; set by start
+	cancel   context.CancelFunc // cancels delegate; set by start
 }
 
-// start creates c.active, the real cancelable context to which Done and Err delegate.
+// start creates c.delegate, the real cancelable context to which Done and Err delegate.
 func (c *localAcquireContext) start() {
 	bounded, stopTimer := c.Context, func() {}
 	if !c.deadline.IsZero() {

@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 )
 
-// maxHandshakeMessageBytes is the maximum size in bytes of a JSON-encoded connectRequest or connectResponse between two nodes.
+// maxHandshakeMessageBytes is the maximum size in bytes of a JSON-encoded connectRequest or connectResponse.
 const maxHandshakeMessageBytes = 8 << 10
 
 // connectRequest is the first message on a stream to the node that runs a tenant's worker (the owner). Unknown
