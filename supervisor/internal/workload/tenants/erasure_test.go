@@ -178,7 +178,7 @@ func TestErasingTenantFilesDeletesItsJournalReplica(t *testing.T) {
 	}
 }
 
-func TestDrainCommitsUsageRecordsLeftByEarlierWorkerProcess(t *testing.T) {
+func TestDrainCommitsReceiptsLeftByEarlierWorkerProcess(t *testing.T) {
 	n := newManagerFixture(t, Config{})
 	n.acquire().Release()
 	n.waitForState(Serving)

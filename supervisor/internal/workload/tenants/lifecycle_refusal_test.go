@@ -106,7 +106,7 @@ func TestProcessThatBecomesReadyAfterLeaseLossIsKilled(t *testing.T) {
 	})
 }
 
-func TestFencingKillsOnlyWorkersWithALowerFencingToken(t *testing.T) {
+func TestFencingKillsOnlyWorkersOfOlderEpochs(t *testing.T) {
 	withLifecycle(t, func(l lifecycleFixture) {
 		fence := func(epoch bulkhead.Epoch, want State) {
 			l.Helper()

@@ -249,7 +249,7 @@ func TestWaitingForConfigChangeBlocksUntilSuspendedTenantsWorkerExits(t *testing
 	n.waitForState(Suspended)
 }
 
-func TestRecoveryStartsWorkerWhoseUsageRecordsAreNotYetCommitted(t *testing.T) {
+func TestRecoveryStartsWorkerWhoseReceiptsAreNotYetCommitted(t *testing.T) {
 	n := newManagerFixture(t, Config{RecoverAfter: time.Hour})
 	n.acquire()
 	n.spawner.lastProcess().Kill()

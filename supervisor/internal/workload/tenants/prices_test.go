@@ -17,7 +17,7 @@ import (
 
 // The price book entry that a usage receipt refers to must apply to the request and must reproduce its cost exactly,
 // even after the price book has been replaced.
-func TestRequestCostCanBeRecomputedFromRecordedPriceListVersion(t *testing.T) {
+func TestRequestCostCanBeRecomputedFromRecordedPriceBookVersion(t *testing.T) {
 	type charge struct {
 		provider, version, tier string
 		began                   time.Time

@@ -27,7 +27,7 @@ func (n *managerFixture) saveSnapshot() (restore func()) {
 	}
 }
 
-func TestWorkerStartPicksFencingTokenHigherThanAnyThatReplicasHaveSeen(t *testing.T) {
+func TestWorkerStartPicksEpochHigherThanAnyThatReplicasHaveSeen(t *testing.T) {
 	c := newFakeReplication()
 	promised := []bulkhead.Epoch{41, 44, 44}
 	c.highestEpochSeenByReplicas = func() bulkhead.Epoch {
@@ -44,7 +44,7 @@ func TestWorkerStartPicksFencingTokenHigherThanAnyThatReplicasHaveSeen(t *testin
 	}
 }
 
-func TestWorkerStartFailsIfReplicasKeepReportingHigherFencingTokens(t *testing.T) {
+func TestWorkerStartFailsIfReplicasKeepReportingHigherEpochs(t *testing.T) {
 	c := newFakeReplication()
 	last := bulkhead.Epoch(100)
 	c.highestEpochSeenByReplicas = func() bulkhead.Epoch { last += 10; return last }

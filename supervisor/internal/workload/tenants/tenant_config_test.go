@@ -31,7 +31,7 @@ func (n *managerFixture) tenantConfig() control.TenantConfig {
 	return p
 }
 
-func TestTenantConfigContainsOnlyGlobalPoliciesAndTheTenantsOwn(t *testing.T) {
+func TestTenantConfigContainsOnlyPlatformPoliciesAndTheTenantsOwn(t *testing.T) {
 	n := newManagerFixture(t, Config{},
 		tenantObject("globex"),
 		policyObject("", "floor", manifest.Policy{Models: []string{"a"}}),
