@@ -86,8 +86,7 @@ func checkDuplicateObjects(objects []manifest.Object) []manifest.Problem {
 }
 
 // checkInstructionVersions reports Instructions objects (versioned system prompts) whose text or terms change while
-// their version stays the same. The usage record of a request names only the version, so it could not tell the old
-// text from the new.
+// their version stays the same. A receipt names only the version, so it could not tell the old text from the new.
 func checkInstructionVersions(view *state.View, objects []manifest.Object) []manifest.Problem {
 	var problems []manifest.Problem
 	for _, object := range objects {

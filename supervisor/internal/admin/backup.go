@@ -39,8 +39,8 @@ const (
 
 var errNoSnapshots = huma.Error501NotImplemented("this node does not support snapshots")
 
-// backupHandlers serves the operations on snapshots, key shares (per-tenant decryption secrets) and the cluster's
-// master key, which together make up a complete backup.
+// backupHandlers serves the operations on snapshots, key shares (per-tenant decryption secrets) and the cluster key,
+// which together make up a complete backup.
 type backupHandlers struct {
 	*handlerBase
 	snapshots        Snapshots

@@ -16,13 +16,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
 )
 
-// Statements provides the signed billing statements of months whose usage is final.
+// Statements provides the signed billing statements of closed months.
 type Statements interface {
 	// Statement returns the signed note for a tenant and a month (YYYY-MM).
 	Statement(tenant bulkhead.TenantID, month string) ([]byte, error)
 }
 
-// billingHandlers serves monthly billing statements, usage receipts, corrections of charges, and price lists.
+// billingHandlers serves monthly billing statements, usage receipts, corrections of charges, and price books.
 type billingHandlers struct {
 	*handlerBase
 	usage         Usage
@@ -74,9 +74,9 @@ func (h *billingHandlers) getStatement(_ context.Context, in *statementInput) (*
 }
 
 // authzResourceForCorrection returns the resource to authorize for a billing correction. It also overwrites the
-// correction's Bound, which clients may not choose. If the correction sets the price of provider calls whose
-// cost was unknown, Bound is the most that those calls can have cost according to the usage ledger. The state
-// machine rejects corrections that add up to more.
+// correction's Bound, which clients may not choose. If the correction sets the price of provider calls whose cost was
+// unknown, Bound is the most that those calls can have cost according to the ledger. The state machine rejects
+// corrections that add up to more.
 func (h *billingHandlers) authzResourceForCorrection(_ context.Context, in *bodyInput[command.CorrectUsage]) (authz.Resource, error) {
 	correction := &in.Body
 	correction.Bound = bulkhead.Total{}

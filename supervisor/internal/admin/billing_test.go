@@ -45,7 +45,7 @@ func TestBillingCorrectionsCannotExceedMaximumPossibleCostOfRequests(t *testing.
 	f.expect(204, "POST", "/corrections", correction("a", `"upstream_model":"m"`))
 	// The sum of two corrections would exceed the most that the request can have cost.
 	f.expect(422, "POST", "/corrections", correction("b", `"upstream_model":"m"`))
-	// The server computes the maximum correction from the usage ledger and ignores the "bound" that the client sends.
+	// The server computes the maximum correction from the ledger and ignores the "bound" that the client sends.
 	f.expect(422, "POST", "/corrections", correction("c", `"upstream_model":"another","bound":"1"`))
 }
 

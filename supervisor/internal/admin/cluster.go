@@ -26,9 +26,9 @@ type Membership interface {
 	// Transfer makes node the leader, or the most suitable voter if node is empty. It returns the ID of the
 	// new leader.
 	Transfer(ctx context.Context, node string) (string, error)
-	// Remove removes node from the cluster permanently. The caller must check that enough voters remain.
-	// Remove fails if a tenant's request log would lose the majority of its replicas. With acceptLoss it
-	// instead discards the records that only the lost replicas held, and can be repeated until it succeeds.
+	// Remove removes node from the cluster permanently. The caller must check that enough voters remain. Remove fails
+	// if a tenant's journal would lose the majority of its replicas. With acceptLoss it instead discards the records
+	// that only the lost replicas held, and can be repeated until it succeeds.
 	Remove(ctx context.Context, commandID, node string, acceptLoss bool) error
 }
 

@@ -56,8 +56,8 @@ type ClusterConfig struct {
 	Membership Membership
 	Snapshots  Snapshots // optional
 	Shares     KeyShares // optional
-	// Rekey re-encrypts every stored secret with the cluster's new master key, which is the first in each node's key
-	// file. It is optional.
+	// Rekey re-encrypts every stored secret with the new cluster key, which is the first in each node's key file. It
+	// is optional.
 	Rekey func(ctx context.Context) (wire.Rekeyed, error)
 }
 
@@ -76,8 +76,8 @@ type BillingConfig struct {
 	Statements Statements
 	Receipts   *proof.Prover
 	Alerter    Alerter
-	// FlushLedger returns once the usage ledger includes all completed requests. It may be nil if the ledger is
-	// always up to date.
+	// FlushLedger returns once the ledger includes all completed requests. It may be nil if the ledger is always up
+	// to date.
 	FlushLedger func()
 }
 

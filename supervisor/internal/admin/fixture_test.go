@@ -520,7 +520,7 @@ func (f *fixture) routesByOperation() map[string]string {
 	return routes
 }
 
-// successfulRequestUsageRecord returns the usage record of a request that has just been served.
+// successfulRequestUsageRecord returns the receipt of a request that has just been served.
 func successfulRequestUsageRecord(tenant bulkhead.TenantID, env string) receipt.Receipt {
 	now := time.Now()
 	return receipt.Receipt{

@@ -70,7 +70,7 @@ func (f *fixture) listKeys(query string) []wire.Key {
 	return list.Keys
 }
 
-// recordKeyUse commits the usage record of one request with a key of acme.
+// recordKeyUse commits the receipt of one request with a key of acme.
 func (f *fixture) recordKeyUse(id bulkhead.KeyID, at time.Time) {
 	f.t.Helper()
 	key := f.storedKey(id)

@@ -181,8 +181,7 @@ func requirePassedLaunchCheck(view *state.View, req *wire.CreateKey) error {
 		fmt.Sprintf("%s requires a launch check first: bulkhead doctor --launch --team %s/%s", req.Env, req.Tenant, req.Project))
 }
 
-// defaultServiceName returns the name of the application that the API key's service account is configured for, or ""
-// if it does not exist.
+// defaultServiceName returns the service name of the API key's service account, or "" if the account does not exist.
 func defaultServiceName(view *state.View, req *wire.CreateKey) string {
 	ref := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: req.Tenant, Project: req.Project, Name: req.ServiceAccount}
 	account, ok := storedSpec(view, ref).(*manifest.ServiceAccount)

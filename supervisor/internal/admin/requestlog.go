@@ -272,13 +272,12 @@ func (h *requestLogHandlers) sendNewLines(
 	return lastSent, err
 }
 
-// lastSeenUsageSeqByTenant holds, for each tenant, the sequence number of the last usage record that a log stream has seen
-// in the billing ledger. Streams use it to query only the workers that have new records, so that idle workers
-// can be stopped.
+// lastSeenUsageSeqByTenant holds, for each tenant, the sequence number of the last receipt that a log stream has seen
+// in the ledger. Streams use it to query only the workers that have new records, so that idle workers can be stopped.
 type lastSeenUsageSeqByTenant map[bulkhead.TenantID]uint64
 
-// advance stores the sequence number of the tenant's newest usage record, and reports whether there were new
-// records since the last call.
+// advance stores the sequence number of the tenant's newest receipt, and reports whether there were new records since
+// the last call.
 func (c lastSeenUsageSeqByTenant) advance(view *state.View, id bulkhead.TenantID) bool {
 	tenant, _ := view.Tenant(id)
 	moved := c[id] != tenant.AppliedSeq

@@ -233,7 +233,7 @@ func (h *requestLogHandlers) followRequests(_ context.Context, query *wire.Reque
 }
 
 // advanceAll stores the newest usage sequence number of all tenants that pass the optional filter, and returns the
-// tenants that have new usage records since the last call.
+// tenants that have new receipts since the last call.
 func (c lastSeenUsageSeqByTenant) advanceAll(view *state.View, tenantFilter string) []bulkhead.TenantID {
 	var moved []bulkhead.TenantID
 	for _, id := range view.Tenants() {

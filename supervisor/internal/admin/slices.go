@@ -99,8 +99,8 @@ func (h *gpuSliceHandlers) listSlices(ctx context.Context, in *tenantFilterInput
 	return respond(out), nil
 }
 
-// gpuSliceClaimStatus returns the status of a SliceClaim (a tenant's request for a part of a GPU), according to the
-// slice that is allocated to it, if any.
+// gpuSliceClaimStatus returns the status of a SliceClaim (a tenant's request for a share of a node's CPUs, memory and
+// GPUs), according to the slice that is allocated to it, if any.
 func gpuSliceClaimStatus(view *state.View, claim manifest.Object) wire.Slice {
 	status := wire.Slice{
 		Tenant:    claim.Tenant,

@@ -50,7 +50,8 @@ func (h *gpuSliceHandlers) planSlices(ctx context.Context, in *gpuPlacementPrevi
 	return respond(planner.result()), nil
 }
 
-// gpuSlicePlanner simulates the placement of slice claims (requests for a part of a GPU) on nodes.
+// gpuSlicePlanner simulates the placement of slice claims (requests for a share of a node's CPUs, memory and GPUs) on
+// nodes.
 type gpuSlicePlanner struct {
 	view                  *state.View
 	submittedObjects      []manifest.Object
@@ -103,8 +104,8 @@ func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []m
 	return p
 }
 
-// submittedClaim returns the SliceClaim (a request for a part of a GPU) with the given tenant and name if the
-// request contains it.
+// submittedClaim returns the SliceClaim (a request for a share of a node's CPUs, memory and GPUs) with the given
+// tenant and name if the request contains it.
 func (p *gpuSlicePlanner) submittedClaim(tenant, name string) (manifest.Object, bool) {
 	for _, object := range p.submittedObjects {
 		if object.Kind == manifest.KindSliceClaim && string(object.Tenant) == tenant && object.Name == name {

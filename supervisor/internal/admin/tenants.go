@@ -121,8 +121,9 @@ func (h *tenantHandlers) authzResourceForResetLog(_ context.Context, in *tenantW
 	return h.authzResourceForTenant(in.Tenant)
 }
 
-// resetRequestLog replaces a tenant's request log with an empty one. It suspends the tenant meanwhile, so that no
-// worker has the old log open, and restores the previous suspension state even if the reset fails.
+// resetRequestLog replaces a tenant's journal with an empty one, which also empties its request log. It suspends the
+// tenant meanwhile, so that no worker has the old journal open, and restores the previous suspension state even if
+// the reset fails.
 func (h *tenantHandlers) resetRequestLog(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
 	const action = "renew log"
 	id := bulkhead.TenantID(in.Tenant)

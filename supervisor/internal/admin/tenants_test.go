@@ -22,8 +22,8 @@ func TestTenantCanBeSuspendedAndResumed(t *testing.T) {
 	f.expect(404, "POST", "/tenants/ghost/suspend", nil)
 }
 
-// Resetting a tenant's request log suspends the tenant temporarily. The tenant must be resumed after a failure,
-// and again after a retry with the same idempotency key.
+// Resetting a tenant's journal suspends the tenant temporarily. The tenant must be resumed after a failure, and again
+// after a retry with the same idempotency key.
 func TestFailedRequestLogResetLeavesTenantUnsuspendedAndCanBeRetried(t *testing.T) {
 	f := newAcmeFixture(t).withHeader(wire.HeaderIdempotencyKey, "renew-0001")
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {

@@ -19,7 +19,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Usage reports totals of requests, tokens and cost from the billing ledger.
+// Usage reports totals of requests, tokens and cost from the ledger.
 type Usage interface {
 	Report(q ledger.Query) ([]ledger.Row, error)
 	Explain(q ledger.Query) ([]ledger.CostDriver, error)

@@ -89,7 +89,7 @@ func (s *liveUsageStream) nextUsageUpdate(ctx context.Context) (wire.Activity, e
 		activity.Tenant = id
 		activity.Suspended = tenant.Suspended
 
-		// The difference is negative just after midnight, when the daily count restarts
+		// The difference is negative just after midnight, when the daily count restarts.
 		newRequests := activity.Requests - s.lastRequestCounts[id]
 		if newRequests > 0 && !s.lastUpdateAt.IsZero() {
 			activity.Rate = float64(newRequests) / query.Now.Sub(s.lastUpdateAt).Seconds()

@@ -21,8 +21,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// This test follows a month end: it reconciles invoices, makes corrections, finalizes the month's usage, and verifies
-// the statement offline.
+// This test follows a month end: it reconciles invoices, makes corrections, closes the month, and verifies the
+// statement offline.
 func TestBillingMonthCanBeReconciledFinalizedAndItsStatementVerified(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
@@ -179,8 +179,8 @@ func TestExampleCommandsInQuestionsMarkdownFileSucceed(t *testing.T) {
 	s, _ := startNodeWithTeams(t)
 	commands := regexp.MustCompile("`bulkhead ([^`]+)`").FindAllStringSubmatch(string(page), -1)
 	for _, c := range commands {
-		// These example commands need an input file, a finalized billing month or an audit log, which this test does
-		// not have.
+		// These example commands need an input file, a closed billing month or an audit log, which this test does not
+		// have.
 		needsSetup := regexp.MustCompile("^(reconcile|statement show|receipt show|audit|prices) ").MatchString(c[1])
 		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.ExitUsage || (status != cli.ExitOK && !needsSetup) {
 			t.Errorf("bulkhead %s: exit %d\n%s", c[1], status, errs)

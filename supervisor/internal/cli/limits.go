@@ -84,7 +84,7 @@ func (a *app) printLimits(list []control.LimitStatus) error {
 	}
 	t := output.NewTable("scope", "limit", "max", "used", "held", "left", "full", "resets")
 	for _, c := range list {
-		// Shorten "policy alert ID" and "key ID" by their first word, so that key and alert IDs are not truncated.
+		// Drop the first word of "policy alert ID" and "key ID", so that key and alert IDs are not truncated.
 		scope := []rune(strings.TrimPrefix(strings.Replace(c.Level+" "+c.Name, "policy alert ", "alert ", 1), "key "))
 		if len(scope) > 26 {
 			scope = append(scope[:25], '…')

@@ -209,7 +209,7 @@ func (d *tenantDeletion) shouldDownloadExport(e *wire.Erasure) bool {
 func isErasureBlocked(status *wire.ErasureStatus) bool {
 	e := status.Erasure
 	if e.Waiting == "" {
-		return false // The server's background job has not looked at this erasure step yet.
+		return false // The controller has not looked at this erasure step yet.
 	}
 	awaitsExport := e.Step == command.StepExport && e.Recipient != "" && e.ExportSHA256 == ""
 	return e.Step == command.StepRetain || awaitsExport

@@ -21,7 +21,7 @@ type exportResult struct {
 	Tenant    string `json:"tenant"`
 	File      string `json:"file"`
 	SHA256    string `json:"sha256"`
-	Confirmed bool   `json:"confirmed"` // a deletion of the tenant was waiting for this export and now continues
+	Confirmed bool   `json:"confirmed"` // an erasure of the tenant was waiting for this export and now continues
 }
 
 func (a *app) tenantExportCommand() *cobra.Command {
@@ -38,8 +38,8 @@ func (a *app) tenantExportCommand() *cobra.Command {
 				return err
 			}
 			ctx, name := cmd.Context(), args[0]
-			// Check before the download whether a deletion of the tenant is waiting for this export. An export that
-			// started before the deletion reached that step may lack the tenant's last records.
+			// Check before the download whether an erasure of the tenant is waiting for this export. An export that
+			// started before the erasure reached that step may lack the tenant's last records.
 			isAwaited, err := a.isErasureWaitingForExport(ctx, api, name, recipient)
 			if err != nil {
 				return err

@@ -21,7 +21,7 @@ import (
 const (
 	topSparklineSampleCount  = 10  // number of request rate samples in a tenant's sparkline
 	topMinWidthForAllColumns = 100 // terminal width needed to show all columns
-	// screen updates per streaming API request, which is one minute's worth
+	// topUpdatesPerRequest is the number of screen updates per streaming request, which lasts one minute.
 	topUpdatesPerRequest = 30
 	topIdleTimeout       = 30 * time.Second // a stream without an update for this long is abandoned
 )

@@ -63,7 +63,7 @@ func checkUpgradeConfig(path string) upgradeFinding {
 	return upgradeFinding{"ok", "this build accepts " + path}
 }
 
-// checkClusterCompatibilityVersion compares the feature level (the compatibility version that all nodes agree on) that is
+// checkClusterCompatibilityVersion compares the feature level (which commands and kinds all nodes support) that is
 // active in the cluster with the highest that this build supports.
 func checkClusterCompatibilityVersion(active, supported uint32) upgradeFinding {
 	switch {

@@ -33,7 +33,7 @@ spec: {owner: dev@%[1]s.example}
 	return s, f
 }
 
-// recordUsage commits the usage record of one request by a tenant's service account.
+// recordUsage commits the receipt of one request by a tenant's service account.
 func recordUsage(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulkhead.Money, edits ...func(*receipt.Receipt)) {
 	t.Helper()
 	key := f.Cluster.State().View().Keys(bulkhead.TenantID(team))[0].ID

@@ -241,8 +241,9 @@ func sampleWorkerStatus(context.Context, bulkhead.TenantID) (wire.Worker, error)
 	return worker, nil
 }
 
-// successfulRequestUsageRecord returns the usage record of a served request of team, which is TENANT/PROJECT. variant selects the
-// model and varies the tokens and the latency. Variant 0 uses the model fast, and variant 1 the model smart.
+// successfulRequestUsageRecord returns the receipt of a served request of team, which is TENANT/PROJECT. variant
+// selects the model and varies the tokens and the latency. Variant 0 uses the model fast, and variant 1 the model
+// smart.
 func (f *fixture) successfulRequestUsageRecord(team string, at time.Time, cents, variant int64) receipt.Receipt {
 	routes := []struct{ model, provider, upstreamModel string }{
 		{"fast", "openai", "gpt-5-mini"},

@@ -163,8 +163,8 @@ type usageRow struct {
 	Cost         string `json:"cost"`
 }
 
-// checkUsageWasBilled verifies that the test requests of tr are in the billing ledger, under the team's project only,
-// with the cost that the response header reported.
+// checkUsageWasBilled verifies that the test requests of tr are in the ledger, under the team's project only, with
+// the cost that the response header reported.
 func (c *Checker) checkUsageWasBilled(ctx context.Context, tr *environmentTestRun) {
 	const check = "cost recorded"
 	if tr.servedResponse.Status != http.StatusOK {
@@ -212,7 +212,7 @@ func (c *Checker) checkUsageWasBilled(ctx context.Context, tr *environmentTestRu
 	)
 }
 
-// fetchUsageRows returns the usage that the billing ledger has recorded for the temporary API key of tr.
+// fetchUsageRows returns the usage that the ledger has recorded for the temporary API key of tr.
 func (c *Checker) fetchUsageRows(ctx context.Context, tr *environmentTestRun) ([]usageRow, error) {
 	report, err := c.cfg.Admin.UsageReport(ctx, wire.UsageQuery{
 		UsageFilter: wire.UsageFilter{Tenant: string(tr.team.Tenant)},

@@ -55,7 +55,7 @@ type Fixture struct {
 
 	PluginDir  string // plugin binaries, named by their SHA-256
 	WeightsDir string // uploaded model weights, stored as OWNER/SHA256
-	UsageDir   string // usage archives of finalized billing months, as TENANT/SHA256
+	UsageDir   string // usage archives of closed billing months, as TENANT/SHA256
 }
 
 // New starts the API of a single-node cluster. log may be nil.
@@ -120,8 +120,8 @@ func Start(t testing.TB, log *zap.Logger, membership *Membership, configure func
 	return f
 }
 
-// setUpBilling creates the fixture's billing components: the usage ledger, the archive of finalized billing months,
-// the prover of usage receipts and the alerter.
+// setUpBilling creates the fixture's billing components: the ledger, the archive of closed billing months, the prover
+// of usage receipts and the alerter.
 func (f *Fixture) setUpBilling(t testing.TB) admin.BillingConfig {
 	t.Helper()
 	signer, verifierKey := newAuditSigningKeys(t, f.Box)

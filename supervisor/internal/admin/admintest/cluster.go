@@ -22,7 +22,7 @@ import (
 // admin.DataPlane.
 type Cluster struct {
 	state          *state.State
-	receiptSigners map[bulkhead.TenantID]*receiptSigner // signers needs no lock, because only the test's goroutine uses it.
+	receiptSigners map[bulkhead.TenantID]*receiptSigner // unguarded: only the test's goroutine uses it
 
 	mu                   sync.Mutex
 	logIndex             uint64
@@ -121,7 +121,7 @@ func (c *Cluster) SetDown(err error) {
 	c.outageErr = err
 }
 
-// AssignTenants assigns all unassigned tenants to the fixture's node, as the scheduler of a real cluster would.
+// AssignTenants assigns all unassigned tenants to the fixture's node, as the controller of a real cluster would.
 func (f *Fixture) AssignTenants(t testing.TB) {
 	t.Helper()
 	statetest.AssignTenants(f.Cluster.State(), func(cmd command.Command) {
@@ -139,8 +139,8 @@ type receiptSigner struct {
 	lastSeq    uint64 // sequence number of the last receipt
 }
 
-// CommitReceipts adds receipts (the usage records of requests) of one tenant to the billing ledger and to the
-// request log of the tenant's fake worker. It fills in their sequence numbers, epoch and salt.
+// CommitReceipts adds receipts of one tenant to the ledger and to the request log of the tenant's fake worker. It
+// fills in their sequence numbers, epoch and salt.
 func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 	t.Helper()
 	tenant := receipts[0].Tenant

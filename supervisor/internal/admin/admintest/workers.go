@@ -28,8 +28,8 @@ type Workers struct {
 	Limits []control.LimitStatus
 	// KeyNetworks is every worker's response to admin.QueryKeyNetworks.
 	KeyNetworks map[bulkhead.KeyID]int
-	// Dropped simulates data loss: it is the number of oldest records of each tenant's request log that were
-	// deleted before they could be archived.
+	// Dropped simulates data loss: it is the number of oldest records of each tenant's journal that were deleted
+	// before they could be archived.
 	Dropped int
 
 	mu                    sync.Mutex
@@ -147,8 +147,8 @@ func serveMerkleLeaves(w io.Writer, req *http.Request, log [][]byte) error {
 	return nil
 }
 
-// serveArchiveFile writes a range of a tenant's request log in the format in which old records are archived. Unlike
-// a real worker, it does not encrypt the file.
+// serveArchiveFile writes a range of a tenant's journal in the format in which old records are archived. Unlike a
+// real worker, it does not encrypt the file.
 func serveArchiveFile(w http.ResponseWriter, req *http.Request, log [][]byte, dropped int) {
 	after, count := intParam(req, "after"), intParam(req, "count")
 	if count == 0 {

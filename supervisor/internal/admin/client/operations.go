@@ -122,7 +122,7 @@ func (c *Client) ResumeTenant(ctx context.Context, tenant string) (wire.TenantSt
 	return sendAndDecode[wire.TenantState](ctx, c, post("tenants", tenant, "resume"))
 }
 
-// RenewLog discards a tenant's lost or damaged request log (its journal) and starts an empty one.
+// RenewLog discards a tenant's lost or damaged journal and starts an empty one.
 func (c *Client) RenewLog(ctx context.Context, tenant string) (wire.TenantState, error) {
 	return sendAndDecode[wire.TenantState](ctx, c, post("tenants", tenant, "renew"))
 }
@@ -157,7 +157,7 @@ func (c *Client) HoldTenant(ctx context.Context, tenant string, hold bool) (wire
 	return sendAndDecode[wire.ErasureStatus](ctx, c, post("tenants", tenant, "hold").withBody(wire.HoldTenant{Hold: hold}))
 }
 
-// Certificate returns the signed certificate which attests that a deleted tenant's data was destroyed.
+// Certificate returns the signed certificate which attests that an erased tenant's data was destroyed.
 func (c *Client) Certificate(ctx context.Context, tenant string) (wire.Certificate, error) {
 	return sendAndDecode[wire.Certificate](ctx, c, get("tenants", tenant, "certificate"))
 }
@@ -191,8 +191,8 @@ func (c *Client) RevokeGrant(ctx context.Context, tenant, id string) error {
 	return c.do(ctx, del("tenants", tenant, "grants", id), nil)
 }
 
-// UsageReport returns totals of requests, tokens and cost from the billing ledger. Each row is a JSON object whose
-// columns depend on q.
+// UsageReport returns totals of requests, tokens and cost from the ledger. Each row is a JSON object whose columns
+// depend on q.
 func (c *Client) UsageReport(ctx context.Context, q wire.UsageQuery) ([]json.RawMessage, error) {
 	return sendAndDecode[[]json.RawMessage](ctx, c, get("usage").withQuery(q))
 }
@@ -218,8 +218,8 @@ func (c *Client) WatchActivity(ctx context.Context, q wire.ActivityQuery, read S
 	return c.stream(ctx, get("activity").withQuery(q), read)
 }
 
-// Limits returns the rate limits and budgets of the tenant, project or key that q selects, the closest to exhaustion
-// first.
+// Limits returns the rate limits and budgets of the scope that q selects, such as a project or a key, the closest to
+// exhaustion first.
 func (c *Client) Limits(ctx context.Context, q wire.LimitsQuery) ([]control.LimitStatus, error) {
 	return sendAndDecode[[]control.LimitStatus](ctx, c, get("limits").withQuery(q))
 }
@@ -244,12 +244,12 @@ func (c *Client) FollowRequests(ctx context.Context, q wire.RequestsQuery, read 
 	return c.stream(ctx, get("requests", "follow").withQuery(q), read)
 }
 
-// Receipt returns the usage record of a request, with a Merkle proof that it is in the tenant's signed log.
+// Receipt returns the receipt of a request with a Merkle proof that it is in the tenant's signed log.
 func (c *Client) Receipt(ctx context.Context, tenant, requestID string) (wire.ReceiptProof, error) {
 	return sendAndDecode[wire.ReceiptProof](ctx, c, get("receipts", tenant, requestID))
 }
 
-// ListStatements returns the months whose usage is final. Each of them has a signed billing statement.
+// ListStatements returns the closed months, whose usage is final. Each of them has a signed billing statement.
 func (c *Client) ListStatements(ctx context.Context, tenant string) ([]wire.ClosedMonth, error) {
 	return sendAndDecode[[]wire.ClosedMonth](ctx, c, get("statements").withParam("tenant", tenant))
 }
@@ -331,14 +331,13 @@ func (c *Client) TransferLeadership(ctx context.Context, node string) (wire.Tran
 	return sendAndDecode[wire.Transferred](ctx, c, post("cluster", "transfer").withBody(wire.Transfer{To: node}))
 }
 
-// RemoveNode removes a node from the cluster permanently. With acceptLoss it succeeds even if a tenant's request
-// log loses the majority of its replicas, and therefore possibly some records.
+// RemoveNode removes a node from the cluster permanently. With acceptLoss it succeeds even if a tenant's journal
+// loses the majority of its replicas, and therefore possibly some records.
 func (c *Client) RemoveNode(ctx context.Context, node string, acceptLoss bool) error {
 	return c.do(ctx, del("cluster", "nodes", node).withParam("accept_loss", strconv.FormatBool(acceptLoss)), nil)
 }
 
-// Rekey completes a rotation of the cluster's master key: it re-encrypts every stored secret with the new key, which
-// is the first in each node's key file.
+// Rekey re-encrypts every stored secret with the new cluster key, which is the first in each node's key file.
 func (c *Client) Rekey(ctx context.Context) (wire.Rekeyed, error) {
 	return sendAndDecode[wire.Rekeyed](ctx, c, post("cluster", "rekey"))
 }
@@ -399,7 +398,8 @@ func (c *Client) ListGPUs(ctx context.Context) (wire.Hardware, error) {
 	return sendAndDecode[wire.Hardware](ctx, c, get("gpus"))
 }
 
-// ListSlices returns the status of slice claims, which are the tenants' requests for a part of a GPU.
+// ListSlices returns the status of slice claims, which are the tenants' requests for a share of a node's CPUs, memory
+// and GPUs.
 func (c *Client) ListSlices(ctx context.Context, tenant string) (wire.Slices, error) {
 	return sendAndDecode[wire.Slices](ctx, c, get("slices").withParam("tenant", tenant))
 }

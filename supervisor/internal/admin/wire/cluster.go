@@ -77,8 +77,7 @@ type NodeStatus struct {
 	StateDiffers []string `json:"state_differs,omitempty" doc:"Sections of the replicated state that differ from the leader's. Any entry indicates a bug or corruption."`
 }
 
-// JournalItem returns the name under which NodeStatus.Missing lists a replica of a tenant's journal (its request
-// log).
+// JournalItem returns the name under which NodeStatus.Missing lists a replica of a tenant's journal.
 func JournalItem(tenant bulkhead.TenantID) string { return "journal/" + string(tenant) }
 
 // ShareItem returns the name under which NodeStatus.Missing lists a tenant's key share, the secret that is
@@ -91,13 +90,13 @@ func PluginItem(sha256 string) string { return "plugin/" + sha256 }
 // AuditFileItem returns the entry of NodeStatus.Missing for a file of archived audit records.
 func AuditFileItem(sha256 string) string { return "audit/" + sha256 }
 
-// UsageItem returns the entry of NodeStatus.Missing for the usage archive of a finalized billing month.
+// UsageItem returns the entry of NodeStatus.Missing for the usage archive of a closed billing month.
 func UsageItem(tenant bulkhead.TenantID, month string) string {
 	return path.Join("usage", string(tenant), month)
 }
 
-// ReceiptsItem returns the entry of NodeStatus.Missing (the data that a node lacks) for the archive file of usage
-// records that starts at the sequence number first.
+// ReceiptsItem returns the entry of NodeStatus.Missing (the data that a node lacks) for the archive file of receipts
+// that starts at the sequence number first.
 func ReceiptsItem(tenant bulkhead.TenantID, first uint64) string {
 	return path.Join("receipts", string(tenant), strconv.FormatUint(first, 10))
 }
@@ -188,7 +187,7 @@ type SnapshotDrill struct {
 	PlanDigest    string              `json:"plan_digest,omitempty" doc:"Identifies the snapshot and the current objects and keys. Pass it to the restore."`
 }
 
-// Rekeyed reports how many secrets were re-encrypted with the cluster's new master key.
+// Rekeyed reports how many secrets were re-encrypted with the new cluster key.
 type Rekeyed struct {
 	Secrets int `json:"secrets"`
 }

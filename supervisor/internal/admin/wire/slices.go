@@ -33,12 +33,13 @@ type FreeSlices struct {
 	Count   int    `json:"count" doc:"Number of slices that still fit if no slice of another profile is allocated."`
 }
 
-// Slices lists the status of slice claims, which are the tenants' requests for a part of a GPU.
+// Slices lists the status of slice claims, which are the tenants' requests for a share of a node's CPUs, memory and
+// GPUs.
 type Slices struct {
 	Slices []Slice `json:"slices" doc:"Sorted by tenant and claim."`
 }
 
-// Slice is the status of one slice claim, a tenant's request for a part of a GPU.
+// Slice is the status of one slice claim, a tenant's request for a share of a node's CPUs, memory and GPUs.
 type Slice struct {
 	Tenant    bulkhead.TenantID   `json:"tenant"`
 	Claim     string              `json:"claim"`

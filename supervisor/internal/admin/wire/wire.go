@@ -197,8 +197,8 @@ type Statement struct {
 	Note string `json:"note" doc:"A C2SP signed note whose text is JSON. The audit key verifies it."`
 }
 
-// ReceiptProof proves that a receipt (the usage record of one request) is included in its tenant's signed Merkle
-// log.
+// ReceiptProof proves that a receipt (the record of an attempt's usage and cost) is included in its tenant's signed
+// Merkle log.
 type ReceiptProof struct {
 	Receipt receipt.Receipt `json:"receipt" doc:"The receipt. Its canonical form is a leaf of the log."`
 	Proof   string          `json:"proof" doc:"A C2SP tlog-proof whose checkpoint is signed with the audit key."`

@@ -82,8 +82,8 @@ func Convert(s Source, to Target) Result {
 		c.addDeployment(asMap(m))
 	}
 	for _, m := range s.Models {
-		// Add only models from LiteLLM's database; its API also lists those of config.yaml, which would be
-		// duplicates.
+		// LiteLLM's API also lists the models of config.yaml. If that file was given, add only the models from
+		// LiteLLM's database, to avoid duplicates.
 		if s.Config == nil || asMap(asMap(m)["model_info"])["db_model"] == true {
 			c.addDeployment(asMap(m))
 		}

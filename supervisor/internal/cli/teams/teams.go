@@ -161,7 +161,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 		if _, ok := environments[env]; !ok {
 			minute := defaultRPMAndConcurrencyByTier[tenant.Tier][0]
 			if env != "prod" {
-				minute /= 10 // Environments other than prod get a tenth of the team's requests per minute.
+				minute /= 10 // Environments other than prod get a tenth of the tier's default.
 			}
 			environments[env] = manifest.Environment{Limits: &manifest.Limits{RequestsPerMinute: &minute}}
 		}
