@@ -81,7 +81,7 @@ var usageClasses = [NumClasses]struct {
 	{"web_searches", NonTokenUnits, 14, func(u *Usage) *int64 { return &u.WebSearches }},
 }
 
-// Name returns the name of the usage class, such as "cache_read", as billing records and price lists spell it.
+// Name returns the name of the usage class, such as "cache_read", as receipts and price books spell it.
 func (c Class) Name() string { return usageClasses[c].name }
 
 // Kind reports whether the class counts prompt tokens, generated tokens or other units.

@@ -92,7 +92,7 @@ func TestNewMIGInstanceGoesWhereItBlocksFewestOtherPositions(t *testing.T) {
 		if inv, err = sim.Inventory(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// Remove the MIG profile with media engines (ID 7), which the hand-written handWrittenMIGPositions lacks.
+		// Remove the MIG profile with media engines (ID 7), which handWrittenMIGPositions lacks.
 		inv.GPUs[0].Profiles = slices.DeleteFunc(slices.Clone(inv.GPUs[0].Profiles), func(p gpu.Profile) bool { return p.ID == 7 })
 
 		leastBlocked := map[string]int{} // fewest blocked placements for each profile

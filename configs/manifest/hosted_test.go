@@ -54,7 +54,7 @@ func matchesError(err error, want string) bool {
 	return want != "" && strings.Contains(err.Error(), want)
 }
 
-// A self-hosted Model must refer to an existing SliceClaim (its CPU and GPU reservation) and existing
+// A hosted model must refer to an existing SliceClaim (its CPU and GPU reservation) and existing
 // Weights, and must not have the name of a provider.
 func TestSelfHostedModelNeedsExistingWeightsResourceClaimAndUniqueName(t *testing.T) {
 	objects := withSealedCredentials(decode(t, sampleManifestYAML+`

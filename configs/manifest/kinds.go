@@ -62,7 +62,7 @@ type specWithReferences interface {
 var kindTable = []struct {
 	kind  Kind
 	scope Scope
-	since uint32 // feature level (cluster-wide schema version) that introduced this kind
+	since uint32 // feature level that introduced this kind
 	spec  Spec   // a nil pointer of the spec's type
 	doc   string // description for the manifest reference, in Markdown
 }{
@@ -120,7 +120,7 @@ func (k Kind) Scope() Scope {
 	return kindTable[k.index()].scope
 }
 
-// Since returns the minimum feature level (cluster-wide schema version) for objects of the kind (see package
+// Since returns the minimum feature level for objects of the kind (see package
 // state). For an unknown kind it returns a level that no build supports.
 func (k Kind) Since() uint32 {
 	if !k.Known() {

@@ -11,7 +11,7 @@ import (
 // NoPrice is the value of PriceChange.Old or PriceChange.New if that price book lacks the price.
 const NoPrice bulkhead.Money = -1
 
-// PriceChange is a difference between two price lists (PriceBook) in the price of one usage class, such
+// PriceChange is a difference between two price books in the price of one usage class, such
 // as a model's output tokens.
 type PriceChange struct {
 	Price    *Price // the entry in the newer price book, or in the older one if it was removed

@@ -45,7 +45,7 @@ const HostingOwn = "own"
 // network call. AllowPrivate has no effect, because vendors offer private endpoints too.
 //
 // Masking and usage reports both use this definition. The state machine records the result in
-// usage rows, so changing it requires a new feature level (cluster-wide schema version).
+// usage rows, so changing it requires a new feature level.
 func (p *Provider) SelfHosted() bool {
 	return p.Hosting == HostingOwn || p.Adapter == "echo"
 }

@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// Since returns the feature level (a schema version that all nodes support) that the cluster needs
+// Since returns the feature level that the cluster needs
 // before the object is applied. It is the highest level of the object's kind and of the fields that the
 // object sets. A field that was added after its kind declares its level in a struct tag such as
 // `since:"2"`.
@@ -17,7 +17,7 @@ func (o Object) Since() uint32 {
 	return level
 }
 
-// clusterVersionRequiredByValue returns the cluster feature level (schema version) that v requires: the highest number in
+// clusterVersionRequiredByValue returns the feature level that v requires: the highest number in
 // the `since` struct tags of the fields that are set in v, at any depth.
 func clusterVersionRequiredByValue(v reflect.Value) (level uint32) {
 	switch v.Kind() {
@@ -49,7 +49,7 @@ func clusterVersionRequiredByField(f reflect.StructField) uint32 {
 	return uint32(n)
 }
 
-// MaxLevel returns the highest cluster feature level (schema version) that any manifest kind or field requires.
+// MaxLevel returns the highest feature level that any manifest kind or field requires.
 func MaxLevel() (level uint32) {
 	for _, row := range kindTable {
 		level = max(level, row.since, clusterVersionRequiredByType(reflect.TypeOf(row.spec)))
@@ -57,7 +57,7 @@ func MaxLevel() (level uint32) {
 	return level
 }
 
-// clusterVersionRequiredByType returns the highest cluster feature level (schema version) in the `since` struct tags of
+// clusterVersionRequiredByType returns the highest feature level in the `since` struct tags of
 // the fields of t, at any depth.
 func clusterVersionRequiredByType(t reflect.Type) (level uint32) {
 	switch t.Kind() {

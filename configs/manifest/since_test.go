@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A `since` struct tag gives the cluster version that a manifest field requires. No real field has such a
+// A `since` struct tag gives the feature level that a manifest field requires. No real field has such a
 // tag yet, so this test declares its own struct type with one.
 func TestNewManifestFieldRequiresNewerClusterVersionOnlyWhenSet(t *testing.T) {
 	type block struct {

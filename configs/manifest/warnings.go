@@ -62,7 +62,7 @@ const maxInputToOutputPriceRatio = 20
 // linter holds an index of a set of objects and the warnings found so far.
 type linter struct {
 	limitsByTenantOrProject map[Ref]*Limits            // limits of tenants and projects
-	pricedModels            map[pricedModel]bool       // models that have a price in a price book that is in effect
+	pricedModels            map[pricedModel]bool       // models that have a price in a default price book
 	providerNames           map[string]bool            // names of all providers and hosted models
 	hasProdLimit            map[bulkhead.TenantID]bool // by tenant ("" is the platform): a policy limits the prod environment
 	warnings                []Problem

@@ -158,7 +158,8 @@ func (a *Adapter) ensureProcess(ctx context.Context) (*process, error) {
 	return p, nil
 }
 
-// allowProcessStart records a start and returns true, unless there were maxProcessStartsPerWindow within restartLimitWindow.
+// allowProcessStart records a start and returns true, unless there were maxProcessStartsPerWindow within
+// restartLimitWindow.
 func (a *Adapter) allowProcessStart(now time.Time) bool {
 	for len(a.startTimes) > 0 && now.Sub(a.startTimes[0]) >= restartLimitWindow {
 		a.startTimes = a.startTimes[1:]

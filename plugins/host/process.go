@@ -24,7 +24,7 @@ type process struct {
 	rpc     wire.AdapterClient
 	runner  *launchRunner
 	once    sync.Once
-	stopped chan struct{} // closed by stop, when the process has exited or is being killed
+	stopped chan struct{} // closed by stop
 }
 
 // stop kills the process without waiting for it. Calls in flight fail.

@@ -46,7 +46,7 @@ type stream struct {
 	contextErr func() error // Err of the call's context, to tell a canceled call from a failed plugin
 	cancel     context.CancelFunc
 
-	// The token usage of the whole response so far, as the plugin last reported it.
+	// The token usage that the plugin has reported for the whole response so far.
 	usage        *bulkhead.Usage
 	usageInvalid bool
 	outputTokens int64

@@ -235,7 +235,7 @@ func (c *usageCounts) setTier(name string) {
 	}
 }
 
-// parsePerModelCallUsage sets c.iterationsSum to the sum of a JSON array of usage objects.
+// parsePerModelCallUsage sets c.internalModelCallsUsage to the sum of a JSON array of usage objects.
 func (c *usageCounts) parsePerModelCallUsage(list []byte, depth int) {
 	var sum bulkhead.Usage
 	err := rawjson.EachElement(list, func(raw []byte) bool {

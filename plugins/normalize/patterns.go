@@ -182,9 +182,9 @@ func matchErrorPatterns(text string) (code bulkhead.Code, groups map[string]stri
 }
 
 const (
-	maxFlattenedErrorBytes = 8 << 10 // maximum bytes of an error body that are searched
-	maxErrorJSONValueBytes = 1 << 10 // maximum bytes of one JSON value in an error body
-	maxErrorJSONDepth      = 8       // maximum JSON nesting depth of an error body
+	maxFlattenedErrorBytes = 8 << 10 // size at which flattening an error body for the search stops
+	maxErrorJSONValueBytes = 1 << 10 // bytes of one JSON value that are searched
+	maxErrorJSONDepth      = 8       // JSON nesting depth up to which values are searched
 )
 
 // flattenJSON writes an error body as lines of the form "name=value". The body may be an object, an

@@ -55,7 +55,7 @@ func chatBody(c *provider.Call, t *translate.Request) (jsonObject, error) {
 		"top_k":       t.TopK,
 		"stop":        t.Stop,
 		"verbosity":   t.TakeField("text.verbosity"),
-		"user":        t.User[:min(len(t.User), 64)], // OpenAI accepts at most 64 characters
+		"user":        t.User[:min(len(t.User), 64)], // truncated to OpenAI's length limit
 	}
 	if r := t.Reasoning; r != nil && !r.Off {
 		if isReasoningModel(c.Model) || c.Options["effort"] == "on" {

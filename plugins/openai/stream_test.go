@@ -243,8 +243,7 @@ func TestEstimatedOutputTokensAreCappedByMaxTokens(t *testing.T) {
 
 // translateInChunks translates a stream that arrives in chunks of size bytes. It returns the client's
 // events, with a separator before those that end the response, and the last Delta. If clean is true, the
-// transfer
-// ends normally.
+// transfer ends normally.
 func translateInChunks(t *testing.T, in []byte, size int, e bulkhead.Endpoint, clean bool) (string, provider.Delta) {
 	var events sse.Splitter
 	var data, held string

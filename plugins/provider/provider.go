@@ -117,8 +117,7 @@ type Request struct {
 	Changed []string
 
 	// Verbatim promises that the adapter will not change the provider's response body (Response.Body will
-	// be nil), which lets the worker forward a large
-	// response while it arrives. It is ignored for plugins.
+	// be nil), which lets the worker forward a large response while it arrives. It is ignored for plugins.
 	Verbatim bool
 }
 

@@ -22,13 +22,14 @@ import (
 // callIDPattern matches the IDs of tool calls and results in the requests of all providers.
 var callIDPattern = regexp.MustCompile(`"(?:id|tool_call_id|toolUseId|tool_use_id)":"([^"]*)"`)
 
-// tracerWordOrCacheBreakpointPattern matches the unique words, such as "w4_", with which RandomRequest tags each text so that
-// it can be traced through a translation. It also matches the field names of cache breakpoints.
+// tracerWordOrCacheBreakpointPattern matches the unique words, such as "w4_", with which RandomRequest tags
+// each text so that it can be traced through a translation. It also matches the field names of cache
+// breakpoints.
 var tracerWordOrCacheBreakpointPattern = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
 
-// expectedTracerWordsAndCacheBreakpoints returns the unique words and cache breakpoints of t that must appear, in order, in the
-// translated request for the provider whose name is in to. It also returns the IDs of the tool calls and
-// results.
+// expectedTracerWordsAndCacheBreakpoints returns the unique words and cache breakpoints of t that must appear,
+// in order, in the translated request for the provider whose name is in to. It also returns the IDs of the tool
+// calls and results.
 func expectedTracerWordsAndCacheBreakpoints(t *translate.Request, to string) (markers, ids []string) {
 	var walk func(parts []translate.Part)
 	walk = func(parts []translate.Part) {
@@ -62,8 +63,8 @@ func expectedTracerWordsAndCacheBreakpoints(t *translate.Request, to string) (ma
 	return markers, ids
 }
 
-// findTracerWordsAndCacheBreakpoints returns the unique test words and cache breakpoints in a translated request body. Words
-// from thinking signatures sort last, because providers differ in where they put them.
+// findTracerWordsAndCacheBreakpoints returns the unique test words and cache breakpoints in a translated
+// request body. Words from thinking signatures sort last, because providers differ in where they put them.
 func findTracerWordsAndCacheBreakpoints(text []byte) []string {
 	all := tracerWordOrCacheBreakpointPattern.FindAllString(string(text), -1)
 	slices.SortStableFunc(all, func(a, b string) int { return strings.Count(a[:1], "g") - strings.Count(b[:1], "g") })

@@ -168,7 +168,7 @@ func median(values []float64) float64 {
 
 // measureSyncedWrites measures the smallest durable write below dir, 4 KiB followed by fdatasync,
 // 20 times a second. It is the baseline for request latencies, which include synced writes to the
-// gateway's usage journal.
+// tenant's journal.
 func measureSyncedWrites(dir string, duration time.Duration) (record.LoadResult, error) {
 	file, err := os.Create(filepath.Join(dir, "sync-control"))
 	if err != nil {

@@ -174,8 +174,8 @@ func (b *clusterBench) measureReplication() error {
 	return nil
 }
 
-// printEffectOfRequestFloodOnVictim measures the victim tenant's latency, first alone and then while the attacker tenant
-// floods the gateway with requests, and prints both as a table row.
+// printEffectOfRequestFloodOnVictim measures the victim tenant's latency, first alone and then while the
+// attacker tenant floods the gateway with requests, and prints both as a table row.
 func (b *clusterBench) printEffectOfRequestFloodOnVictim(rowName string, attacker, victim loadTarget) error {
 	steady := []string{"-rate", "20", "-d", valueForFullOrShortRun(b.bench, "8s", "1500ms"), "-timeout", "20s", "-max-tokens", "256"}
 	if _, err := b.runLoad(victim, slices.Concat(steady, []string{"-d", "500ms"})...); err != nil {

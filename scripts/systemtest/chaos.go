@@ -23,7 +23,7 @@ const maxProcessMemoryMiB = 512
 const powerCutDiskSize = 4 << 30
 
 // nodeChaos crashes a single node under load. It then compares the responses that clients
-// received, the calls that the provider charged, and the node's request log and billing totals.
+// received, the calls that the provider charged, and the node's request log and ledger.
 type nodeChaos struct {
 	*harness
 	node                       *node
@@ -215,7 +215,8 @@ func (c *nodeChaos) killRandomProcess(kind, titlePrefix string) {
 	}
 }
 
-// sampleMemory reads the resident memory of the node's processes and records new maximums in peakMemoryMiBByProcessKind.
+// sampleMemory reads the resident memory of the node's processes and records new maximums in
+// peakMemoryMiBByProcessKind.
 func (c *nodeChaos) sampleMemory() {
 	supervisor, _ := testbed.ReadProcess(c.node.Process.Pid)
 	for kind, processes := range map[string][]testbed.ProcessInfo{

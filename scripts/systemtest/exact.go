@@ -55,7 +55,7 @@ type burstCounts struct {
 	// Counted by the provider.
 	providerCalls, providerCompleted, providerTokens int64
 
-	// Counted by the gateway, in its request log and its billing totals.
+	// Counted by the gateway, in its request log and its ledger.
 	admittedRequests       int64 // requests that passed the limits
 	servedRequests         int64
 	loggedTokens           int64
@@ -181,7 +181,7 @@ func (x *burstCounts) addClientCounts(result record.LoadResult) {
 	x.otherErrors += int64(result.Errors.Total() - rejected)
 }
 
-// addGatewayAndProviderCounts waits until the tenant's request log and the billing totals agree, and then adds their counts
+// addGatewayAndProviderCounts waits until the tenant's request log and the ledger agree, and then adds their counts
 // and the provider's to x.
 func (e *exactLimitsTest) addGatewayAndProviderCounts(tenant string, x *burstCounts) error {
 	var log invariant.Log

@@ -16,8 +16,7 @@ const (
 	soakSampleCount = 60
 
 	// soakIdleTimeout is so short that the workers of all tenants but the first stop between waves of load.
-	// As a result, the
-	// test also covers starting and stopping workers.
+	// As a result, the test also covers starting and stopping workers.
 	soakIdleTimeout = time.Second
 
 	// maxFileDescriptorGrowth is how many more file descriptors an idle supervisor may hold after the test.

@@ -30,7 +30,7 @@ func readUsageTotalsByTenant(cli testbed.CLI) (map[string]testbed.UsageRow, erro
 	return byTenant, err
 }
 
-// checkUsageTotalsMatchRequestLogs waits until the cluster's usage totals (the ledger) agree with the request logs; workers
+// checkUsageTotalsMatchRequestLogs waits until the ledger agrees with the request logs; workers
 // report their usage about once a second. It also verifies that billed tokens, plus those of requests
 // with an unknown outcome, stay within each tenant's limit.
 func checkUsageTotalsMatchRequestLogs(cli testbed.CLI, histories []invariant.History) error {

@@ -35,13 +35,13 @@ type workerRunPeriod struct {
 	firstCall, lastCall Call
 }
 
-// wasSentAfterStart reports whether call reached the provider so long after the first call of the worker
-// run s that network delay cannot explain it, so that it must have been sent after that run began.
+// wasSentAfterStart reports whether call reached the provider so long after the first call of the
+// epoch s that network delay cannot explain it, so that it must have been sent after that epoch began.
 func (s workerRunPeriod) wasSentAfterStart(call Call) bool {
 	return call.ArrivalMicros > s.firstCall.ArrivalMicros+maxProviderCallNetworkDelayMicros
 }
 
-// millisAfterStart returns how many milliseconds after the first provider call of the worker run s the
+// millisAfterStart returns how many milliseconds after the first provider call of the epoch s the
 // given call arrived.
 func (s workerRunPeriod) millisAfterStart(call Call) int64 {
 	return (call.ArrivalMicros - s.firstCall.ArrivalMicros) / 1000
@@ -104,7 +104,8 @@ func nodeWithMostCalls(calls []Call) string {
 	return slices.MaxFunc(slices.Sorted(maps.Keys(counts)), func(a, b string) int { return counts[a] - counts[b] })
 }
 
-// checkCallNotFromReplacedWorker returns an error if call reached the provider after a newer worker had replaced its sender.
+// checkCallNotFromReplacedWorker returns an error if call reached the provider after a newer worker had
+// replaced its sender.
 func (t workerRunTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error {
 	if epoch, ok := workerRunThatLoggedOutcome(call, log); ok {
 		next := slices.IndexFunc(t, func(s workerRunPeriod) bool { return s.epoch > epoch })
@@ -128,7 +129,7 @@ func (t workerRunTimeline) checkCallNotFromReplacedWorker(call Call, log Log) er
 }
 
 // checkSenderOfUnloggedCall checks a provider call whose outcome no worker logged. The node that sent it must
-// have been running the tenant's worker: in the epoch (worker run) that was current when the call
+// have been running the tenant's worker: in the epoch that was current when the call
 // arrived, in the next one, or in an epoch between them that logged nothing.
 func (t workerRunTimeline) checkSenderOfUnloggedCall(call Call) error {
 	var current, next *workerRunPeriod
@@ -143,7 +144,7 @@ func (t workerRunTimeline) checkSenderOfUnloggedCall(call Call) error {
 		return nil
 	}
 
-	// After the last known worker run, there may have been another one that logged nothing. Chaos tests
+	// After the last known epoch, there may have been another one that logged nothing. Chaos tests
 	// avoid that case by ending with a served request for each tenant.
 	currentHadEnded := current.lastCall.ArrivalMicros <= call.ArrivalMicros
 	couldBeSuccessor := next == nil || next.firstCall.Node == call.Node || next.epoch > current.epoch+1

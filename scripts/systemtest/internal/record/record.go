@@ -22,8 +22,8 @@ type LoadResult struct {
 	P99        float64     `json:"p99_ms"`
 	Max        float64     `json:"max_ms"`
 	HeadersP50 float64     `json:"headers_p50_ms"`               // median time to the response headers
-	CPU        float64     `json:"cpu_us_per_request,omitempty"` // gateway CPU time per request, in microseconds
-	RSS        int64       `json:"rss_kib,omitempty"`            // gateway's resident memory at the end, in KiB
+	CPU        float64     `json:"cpu_us_per_request,omitempty"` // measured processes' CPU time, in microseconds
+	RSS        int64       `json:"rss_kib,omitempty"`            // their resident memory at the end, in KiB
 }
 
 // ErrorCounts maps an error message to the number of requests that failed with it.
