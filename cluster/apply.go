@@ -82,8 +82,8 @@ func (n *Node) notifyFollowersOfCommit(ctx context.Context, cmd command.Command)
 	}
 }
 
-// notifyFollowersOfCommitLoop appends a no-op Raft entry whenever notifyFollowersOfCommit has asked for one. Requests that
-// arrive close together share one entry.
+// notifyFollowersOfCommitLoop appends a no-op Raft entry whenever notifyFollowersOfCommit has asked for one.
+// Requests that arrive close together share one entry.
 func (n *Node) notifyFollowersOfCommitLoop() {
 	for {
 		select {

@@ -13,9 +13,9 @@ type OfferSlices struct {
 	Inventory gpu.Inventory `json:"inventory"`
 }
 
-// BindSlice reports the state of a tenant's request for a GPU slice (a claim) and which part of a GPU it
-// got. The node that runs the tenant proposes it. The binding is deleted when the tenant moves or the claim
-// is changed or deleted. The result is the state.Binding.
+// BindSlice reports the state of a tenant's request for a slice (a claim) and the CPU, memory and GPU that it
+// got (its placement). The node that runs the tenant proposes it. The binding is deleted when the tenant moves
+// or the claim is changed or deleted. The result is the state.Binding.
 //
 // Errors: slice_taken if the node does not offer the placement or another claim has it; not_assigned
 // if the node does not run the tenant.
@@ -25,7 +25,7 @@ type BindSlice struct {
 	// version of the tenant's slice request (claim); must be the current one
 	ClaimGeneration uint64 `json:"claim_generation"`
 	Node            string `json:"node"`
-	// part of a GPU that the request got; nil if it got none
+	// CPU, memory and optional part of a GPU that the claim got; nil if it has no placement
 	Placement *gpu.SlicePlacement `json:"placement,omitempty"`
 	State     string              `json:"state"`            // pending, bound, ready or lost
 	Reason    string              `json:"reason,omitempty"` // for pending and lost: the cause and how to fix it

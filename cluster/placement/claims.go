@@ -6,8 +6,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Claim is a tenant's request for a slice, a reserved share of the GPU, CPU and memory of the node that runs
-// the tenant.
+// Claim is a tenant's request for a slice: reserved CPU, memory and optionally all or part of a GPU on the node
+// that runs the tenant.
 type Claim struct {
 	gpu.Request
 	Labels map[string]string // labels that the node must have
@@ -17,7 +17,8 @@ type Claim struct {
 // requests for GPU slices.
 func RejectionReason(n Node, t Tenant) string { return (&nodeState{Node: n}).rejectionReason(&t) }
 
-// hasRoomForRequestedGPUSlices reports whether the node has allocated, or could allocate, every GPU slice that the tenant requests.
+// hasRoomForRequestedGPUSlices reports whether the node has allocated, or could allocate, every slice that the
+// tenant requests, with or without a GPU.
 func (n *nodeState) hasRoomForRequestedGPUSlices(t *Tenant) bool {
 	_, all := n.allocateGPUClaims(t)
 	return all
@@ -45,7 +46,7 @@ func (n *nodeState) allocateGPUClaims(t *Tenant) (allocations []gpu.Allocation, 
 	return allocations, allFit
 }
 
-// hasGPUSliceOf reports whether a GPU slice is allocated to the tenant on this node.
+// hasGPUSliceOf reports whether a slice, with or without a GPU, is allocated to the tenant on this node.
 func (n *nodeState) hasGPUSliceOf(t *Tenant) bool {
 	return slices.ContainsFunc(n.Allocations, func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 }

@@ -89,7 +89,7 @@ func (n *nodeState) unavailableReason() string {
 }
 
 // violatedConstraintReason returns why the node is excluded because the tenant is pinned to another node or
-// requires other labels, or "" if they do not.
+// requires other labels, or "" if neither applies.
 func (n *nodeState) violatedConstraintReason(t *Tenant) string {
 	if t.Pin != "" && t.Pin != n.ID {
 		return "the tenant is pinned to " + t.Pin

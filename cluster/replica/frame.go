@@ -27,7 +27,7 @@ import (
 //	Seal(epoch)                            Position
 //	FindPoint(seq)                         Point: the last group end at or before seq
 //	Fetch(point)                           Chunk: the groups after point; empty at the end
-//	Truncate(from, to, reset)              Position
+//	Truncate(from, to, removeAll)          Position
 //	Append(chunk)                          Acked(seq), after a sync; may cover several appends
 //	MarkComplete(seq)                      Position
 //

@@ -35,7 +35,7 @@ type tenantReplica struct {
 	// ownerMu may be locked while mu is held, never the reverse. Replicate locks only ownerMu, so
 	// it can return while another goroutine holds mu and waits for StoreConfig.Fence.
 	ownerMu sync.Mutex
-	// sender that replicates the journal from this node; nil if the tenant runs elsewhere
+	// sender that replicates the journal from this node; nil unless Replicate is running
 	owner *owner
 	// epoch whose failover has completed and for which Replicate may start; 0 once a newer epoch has begun
 	failoverCompletedEpoch bulkhead.Epoch
@@ -234,10 +234,9 @@ func (tr *tenantReplica) truncate(t truncation) error {
 	}
 
 	// An empty directory does not record where the replica begins. If the truncation empties the replica, it
-	// would appear after a crash never to have held the earlier records, although it acknowledged them. It
-	// must therefore be marked as incomplete first. A full reset (t.removeAll) needs no such mark: it is used
-	// for a replica that lags behind the retention boundary, and no quorum for the records at that boundary
-	// included it.
+	// would appear after a crash never to have held the earlier records, although it acknowledged them. It must
+	// therefore be marked as incomplete first. A full reset (t.removeAll) needs no such mark: a replica that
+	// does not pass through t.to was not part of the quorum that allowed retention to advance that far.
 	becomesEmpty := !t.removeAll && t.to == pos.Base && t.to.Seq > 0
 	if becomesEmpty && !tr.promise.missingRecords {
 		if err := tr.savePromise(tr.promise.withMissingRecords()); err != nil {

@@ -145,8 +145,8 @@ func (fx *fixture) checkErased(t *testing.T) {
 	}
 }
 
-// TestErasingTenantRemovesItsSecretsFromCachedCommandResults checks that a retried command returns its original result without the
-// erased tenant's secrets.
+// TestErasingTenantRemovesItsSecretsFromCachedCommandResults checks that a retried command returns its original
+// result without the erased tenant's secrets.
 func TestErasingTenantRemovesItsSecretsFromCachedCommandResults(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(createTenant("acme"))

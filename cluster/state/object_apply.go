@@ -174,9 +174,8 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 	return nil
 }
 
-// bumpDependentTenantRevs raises the revision (Rev) of every tenant whose configuration depends on the
-// object. A changed request for a GPU slice loses its allocation (binding), which was made for the previous
-// spec.
+// bumpDependentTenantRevs raises the revision (Rev) of every tenant whose configuration depends on the object. A
+// changed slice claim loses its binding, which was made for the previous spec.
 func (t *tx) bumpDependentTenantRevs(ref manifest.Ref) {
 	if ref.Kind == manifest.KindSliceClaim {
 		t.gpuSliceAllocations = t.gpuSliceAllocations.del(gpuAllocationKey(ref.Tenant, ref.Name))

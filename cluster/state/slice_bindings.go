@@ -15,11 +15,12 @@ import (
 // Offer lists the GPUs and other resources that a node offers to tenants as slices.
 type Offer = command.OfferSlices
 
-// Binding records the state of a tenant's request for a GPU slice (a claim) and which part of a GPU it got
-// on the node that runs its tenant. It is deleted when the tenant moves or the claim is changed or deleted.
+// Binding records the state of a tenant's request for a slice (a claim) and the CPU, memory and GPU that it got
+// (its placement) on the node that runs its tenant. It is deleted when the tenant moves or the claim is changed
+// or deleted.
 type Binding struct {
 	command.BindSlice
-	// log index of the command that last changed which part of a GPU is allocated
+	// log index of the command that last changed the placement
 	Generation uint64 `json:"generation"`
 }
 
@@ -28,14 +29,14 @@ func (v *View) Offers() []Offer {
 	return values(v.gpuInventoriesByNode, "")
 }
 
-// Bindings returns the allocations for a tenant's GPU slice requests (claims), sorted by claim. A claim that
-// its node has not processed yet has no binding.
+// Bindings returns the bindings of a tenant's slice requests (claims), sorted by claim. A claim that its node
+// has not processed yet has no binding.
 func (v *View) Bindings(id bulkhead.TenantID) []Binding {
 	return values(v.gpuSliceAllocations, gpuAllocationKey(id, ""))
 }
 
-// offerSlices replaces the list of GPUs that a node offers to tenants. Existing allocations (bindings) stay,
-// even on GPUs that are no longer offered; the node reports such a loss with BindSlice.
+// offerSlices replaces the GPUs and other resources that a node offers to tenants. Existing bindings stay, even
+// on GPUs that are no longer offered; the node reports such a loss with BindSlice.
 func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	if _, err := t.member(cmd.Node); err != nil {
 		return err
@@ -47,9 +48,9 @@ func (t *tx) offerSlices(cmd *command.OfferSlices) error {
 	return nil
 }
 
-// bindSlice records the state of a tenant's request for a GPU slice (a claim) and the part of a GPU that it
-// got (its placement). An unchanged placement is not validated again, so that a node can report that its GPU
-// has disappeared.
+// bindSlice records the state of a tenant's request for a slice (a claim) and the resources that it got (its
+// placement). An unchanged placement is not validated again, so that a node can report that its GPU has
+// disappeared.
 func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	if err := checkSliceBinding(cmd); err != nil {
 		return b, err
@@ -83,7 +84,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	return b, nil
 }
 
-// releaseGPUSlices deletes a tenant's GPU slice allocations (bindings), except those on the node keep.
+// releaseGPUSlices deletes a tenant's bindings, except those on the node keep.
 func (t *tx) releaseGPUSlices(id bulkhead.TenantID, keep string) {
 	t.gpuSliceAllocations.scanPrefix(gpuAllocationKey(id, ""), func(key string, b *Binding) bool {
 		if b.Node != keep {
@@ -106,8 +107,7 @@ func claimRef(id bulkhead.TenantID, name string) manifest.Ref {
 	return manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: id, Name: name}
 }
 
-// gpuAllocationKey returns the tree key of a GPU slice allocation; allocations are sorted by tenant and by the name
-// of the request (claim).
+// gpuAllocationKey returns the tree key of a Binding. Bindings are sorted by tenant and claim name.
 func gpuAllocationKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
 
 // samePlacement reports whether a and b are both nil or point to equal placements.
@@ -133,8 +133,7 @@ func checkSliceBinding(b *command.BindSlice) error {
 	return nil
 }
 
-// checkGPUAllocations returns an error if the GPU slice allocations (bindings) contradict each other or the
-// rest of the state.
+// checkGPUAllocations returns an error if the bindings contradict each other or the rest of the state.
 func (v *View) checkGPUAllocations() error {
 	var err error
 	v.gpuInventoriesByNode.scan("", func(node string, _ *Offer) bool {
@@ -162,8 +161,7 @@ func (v *View) checkGPUAllocations() error {
 	return err
 }
 
-// overlapsOtherGPUAllocation reports whether the GPU slice allocation b shares part of a GPU with another allocation
-// on its node.
+// overlapsOtherGPUAllocation reports whether b shares part of a GPU with another binding on its node.
 func (v *View) overlapsOtherGPUAllocation(b *Binding) bool {
 	if b.Placement == nil {
 		return false

@@ -253,8 +253,8 @@ func TestInvalidGPUInventoryOfNodeIsRejected(t *testing.T) {
 	}
 }
 
-// TestSelfHostedModelAndItsWeightsCannotBeDeletedWhileReferenced checks that routes and price books can name a hosted model as their
-// provider, and that neither a referenced model nor its weights can be deleted.
+// TestSelfHostedModelAndItsWeightsCannotBeDeletedWhileReferenced checks that routes and price books can name a
+// hosted model as their provider, and that neither a referenced model nor its weights can be deleted.
 func TestSelfHostedModelAndItsWeightsCannotBeDeletedWhileReferenced(t *testing.T) {
 	fx := newGPUFixture(t)
 	book := priceBookObject("1")

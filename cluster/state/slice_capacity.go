@@ -15,9 +15,9 @@ const (
 	maxSlicesPerGPU = 64
 )
 
-// checkSliceCapacity returns an error if the node does not offer the part of a GPU that the allocation b
-// names, or has too few resources left for it. These rules also apply when old logs are replayed, so they must
-// never change. For that reason they do not use package gpu, with which the nodes choose placements.
+// checkSliceCapacity returns an error if the node does not offer the part of a GPU that the binding b names, or
+// has too few resources left for it. These rules also apply when old logs are replayed, so they must never
+// change. For that reason they do not use package gpu, with which the nodes choose placements.
 func (t *tx) checkSliceCapacity(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
 	others, left := t.otherGPUAllocationsOnNode(b), inv.Host
 	for _, o := range others {
@@ -90,7 +90,8 @@ func findProfile(c *gpu.Device, id int) *gpu.Profile {
 	return &c.Profiles[i]
 }
 
-// otherGPUAllocationsOnNode returns the GPU slice allocations other than b that occupy part of a GPU on b's node.
+// otherGPUAllocationsOnNode returns the bindings other than b that have a placement on b's node, including those
+// without a GPU.
 func (v *View) otherGPUAllocationsOnNode(b *Binding) (list []*Binding) {
 	v.gpuSliceAllocations.scan("", func(_ string, o *Binding) bool {
 		if o.Node == b.Node && o.Placement != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {

@@ -100,8 +100,8 @@ func (v *View) checkConsistency() error {
 	return err
 }
 
-// checkAuditRecordCount returns an error if the sequence number of the last audit record differs from the total
-// number of records in all audit logs.
+// checkAuditRecordCount returns an error if the position (AuditLine.N) of the last audit record differs from the
+// total number of records in all audit logs.
 func (v *View) checkAuditRecordCount() error {
 	var records uint64
 	v.auditLogs.scan("", func(_ string, l *audit.Log) bool { records += l.Size; return true })

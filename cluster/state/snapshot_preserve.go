@@ -89,10 +89,10 @@ func (v *View) keepCurrentAuditLog(present *View) {
 	v.clockMillis = max(v.clockMillis, present.clockMillis) // no record may be later than the clock
 }
 
-// keepCurrentJournalKeysAndPlacement copies the encryption key and the location of every tenant's journal from the live state
-// present into the restored state v, because the journal's files still exist and no other key can decrypt
-// them. The workers later resubmit the usage that the restored state lacks. A tenant that v does not have, or
-// whose name belongs to another tenant in v, is added without its API keys and other objects.
+// keepCurrentJournalKeysAndPlacement copies the encryption key and the location of every tenant's journal from
+// the live state present into the restored state v, because the journal's files still exist and no other key can
+// decrypt them. The workers later resubmit the usage that the restored state lacks. A tenant that v does not
+// have, or whose name belongs to another tenant in v, is added without its API keys and other objects.
 func (v *View) keepCurrentJournalKeysAndPlacement(present *View) (err error) {
 	present.tenants.scan("", func(id string, current *tenant) bool {
 		saved, exists := v.tenants.get(id)

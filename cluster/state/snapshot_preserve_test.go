@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestRestoringBackupKeepsAuditRecordsWrittenSince checks that restoring a backup keeps the current audit log if that log
-// extends the backup's log. Otherwise the backup's log is used.
+// TestRestoringBackupKeepsAuditRecordsWrittenSince checks that restoring a backup keeps the current audit log if
+// that log extends the backup's log. Otherwise the backup's log is used.
 func TestRestoringBackupKeepsAuditRecordsWrittenSince(t *testing.T) {
 	fx := newFixture(t)
 	fx.mustApply(appendAudit(audit.Platform, audit.Platform))
@@ -77,9 +77,9 @@ func TestRestoreKeepsDataKeysCreatedAfterBackup(t *testing.T) {
 	}
 }
 
-// TestRestoringBackupOfAnotherClusterDropsExistingTenants restores the backup of a lost cluster on a new node that has its
-// own tenants. They cannot be kept, because the Unix user IDs of their workers (derived from Tenant.Slot)
-// belong to other tenants in the backup.
+// TestRestoringBackupOfAnotherClusterDropsExistingTenants restores the backup of a lost cluster on a new node
+// that has its own tenants. They cannot be kept, because the Unix user IDs of their workers (derived from
+// Tenant.Slot) belong to other tenants in the backup.
 func TestRestoringBackupOfAnotherClusterDropsExistingTenants(t *testing.T) {
 	lost, fresh := newFixture(t), newFixture(t)
 	lost.mustApply(initCluster("n1"))

@@ -152,8 +152,8 @@ func formatDerivedIndexes(v *View) string {
 	return fmt.Sprint(all)
 }
 
-// TestFullReplayEqualsSnapshotPlusLaterCommands applies the same random commands to two states, one of which is restored
-// from its own snapshot at random points. Both must end with the same content.
+// TestFullReplayEqualsSnapshotPlusLaterCommands applies the same random commands to two states, one of which is
+// restored from its own snapshot at random points. Both must end with the same content.
 func TestFullReplayEqualsSnapshotPlusLaterCommands(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		fx, first := newBillingFixture(t)

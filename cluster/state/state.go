@@ -35,7 +35,7 @@ type View struct {
 	usageArchives            tree[*command.ArchiveUsage]    // files of archived usage, by usageArchiveKey
 	receiptArchives          tree[*command.ArchiveReceipts] // files of archived receipts, by receiptArchiveKey
 	archivedUsageTotals      tree[packedTotals]             // monthly totals of archived usage, by UsageRow.key
-	// commandResults of the latest commands, so that a retried command is not applied twice
+	// results of the latest commands, so that a retried command is not applied twice
 	commandResults resultCache
 
 	usageCorrections tree[*Correction]         // corrections of charges, by correctionKey
@@ -61,7 +61,7 @@ type View struct {
 	erasures             tree[*erasure]   // running and finished erasures of tenants' data, by erasureKey
 	legalHolds           tree[*legalHold] // by tenant
 	gpuInventoriesByNode tree[*Offer]     // resources that each node offers for GPU slices, by node ID
-	gpuSliceAllocations  tree[*Binding]   // allocated GPU slices, by gpuAllocationKey
+	gpuSliceAllocations  tree[*Binding]   // bindings of slice claims, by gpuAllocationKey
 
 	changes       changeFeed // changes made by the latest commands; not replicated
 	rollbackCount uint64     // number of restores of an older state; not replicated

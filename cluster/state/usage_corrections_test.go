@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// TestBillingCorrectionsAreValidatedAndAreAnonymizedWhenTenantIsErased covers manual corrections of a tenant's charges. Besides
-// their validation and anonymization, it checks that a correction gets the tenant's cost center and survives a
-// snapshot.
+// TestBillingCorrectionsAreValidatedAndAreAnonymizedWhenTenantIsErased covers manual corrections of a tenant's
+// charges. Besides their validation and anonymization, it checks that a correction gets the tenant's cost center
+// and survives a snapshot.
 func TestBillingCorrectionsAreValidatedAndAreAnonymizedWhenTenantIsErased(t *testing.T) {
 	t.Parallel()
 	fx, _ := newBillingFixture(t)
