@@ -56,7 +56,7 @@ func matchesError(err error, want string) bool {
 
 // A hosted model must refer to an existing SliceClaim (its CPU and GPU reservation) and existing
 // Weights, and must not have the name of a provider.
-func TestSelfHostedModelNeedsExistingWeightsResourceClaimAndUniqueName(t *testing.T) {
+func TestHostedModelNeedsExistingWeightsClaimAndUniqueName(t *testing.T) {
 	objects := withSealedCredentials(decode(t, sampleManifestYAML+`
 ---
 kind: Model

@@ -7,7 +7,7 @@ import (
 
 // A `since` struct tag gives the feature level that a manifest field requires. No real field has such a
 // tag yet, so this test declares its own struct type with one.
-func TestNewManifestFieldRequiresNewerClusterVersionOnlyWhenSet(t *testing.T) {
+func TestNewManifestFieldRaisesFeatureLevelOnlyWhenSet(t *testing.T) {
 	type block struct {
 		Later int `since:"3"`
 	}

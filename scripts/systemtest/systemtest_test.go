@@ -55,7 +55,7 @@ func TestGeneratedTenantYAMLContainsConfiguredTierPluginAndLimit(t *testing.T) {
 	}
 }
 
-func TestRateLimitCheckerDetectsOneRequestAdmittedTooManyOrTooFew(t *testing.T) {
+func TestLimitCheckDetectsOneRequestAdmittedTooManyOrTooFew(t *testing.T) {
 	const requests = 1000
 	tokenLimit := limitCase{allowedRequests: 40}
 	tokenLimitWithAborts := limitCase{allowedRequests: 40, abortSomeRequests: true}
