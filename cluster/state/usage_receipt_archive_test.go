@@ -16,10 +16,10 @@ func archiveReceipts(tenant bulkhead.TenantID, first, count, seq uint64) *comman
 	}
 }
 
-// TestUsageRecordArchivesMustHaveNoGapsAndOnlyBilledRecords checks that archive files must cover a tenant's usage
+// TestReceiptArchivesMustHaveNoGapsAndOnlyCommittedReceipts checks that archive files must cover a tenant's usage
 // receipts without gaps and may contain only committed ones. It also checks that erasing a tenant deletes its
 // archives.
-func TestUsageRecordArchivesMustHaveNoGapsAndOnlyBilledRecords(t *testing.T) {
+func TestReceiptArchivesMustHaveNoGapsAndOnlyCommittedReceipts(t *testing.T) {
 	t.Parallel()
 	fx, w := newBillingFixture(t)
 	for range 7 {
