@@ -12,39 +12,39 @@ import (
 func (o Object) Since() uint32 {
 	level := o.Kind.Since()
 	if o.Spec != nil {
-		level = max(level, clusterVersionRequiredByValue(reflect.ValueOf(o.Spec)))
+		level = max(level, featureLevelRequiredByValue(reflect.ValueOf(o.Spec)))
 	}
 	return level
 }
 
-// clusterVersionRequiredByValue returns the feature level that v requires: the highest number in
+// featureLevelRequiredByValue returns the feature level that v requires: the highest number in
 // the `since` struct tags of the fields that are set in v, at any depth.
-func clusterVersionRequiredByValue(v reflect.Value) (level uint32) {
+func featureLevelRequiredByValue(v reflect.Value) (level uint32) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			return clusterVersionRequiredByValue(v.Elem())
+			return featureLevelRequiredByValue(v.Elem())
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			level = max(level, clusterVersionRequiredByValue(v.Index(i)))
+			level = max(level, featureLevelRequiredByValue(v.Index(i)))
 		}
 	case reflect.Map:
 		for _, value := range v.Seq2() {
-			level = max(level, clusterVersionRequiredByValue(value))
+			level = max(level, featureLevelRequiredByValue(value))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() && !v.Field(i).IsZero() {
-				level = max(level, clusterVersionRequiredByField(f), clusterVersionRequiredByValue(v.Field(i)))
+				level = max(level, featureLevelRequiredByField(f), featureLevelRequiredByValue(v.Field(i)))
 			}
 		}
 	}
 	return level
 }
 
-// clusterVersionRequiredByField returns the feature level in a field's `since` tag, or 0 if it has none.
-func clusterVersionRequiredByField(f reflect.StructField) uint32 {
+// featureLevelRequiredByField returns the feature level in a field's `since` tag, or 0 if it has none.
+func featureLevelRequiredByField(f reflect.StructField) uint32 {
 	n, _ := strconv.ParseUint(f.Tag.Get("since"), 10, 32)
 	return uint32(n)
 }
@@ -52,21 +52,21 @@ func clusterVersionRequiredByField(f reflect.StructField) uint32 {
 // MaxLevel returns the highest feature level that any manifest kind or field requires.
 func MaxLevel() (level uint32) {
 	for _, row := range kindTable {
-		level = max(level, row.since, clusterVersionRequiredByType(reflect.TypeOf(row.spec)))
+		level = max(level, row.since, featureLevelRequiredByType(reflect.TypeOf(row.spec)))
 	}
 	return level
 }
 
-// clusterVersionRequiredByType returns the highest feature level in the `since` struct tags of
+// featureLevelRequiredByType returns the highest feature level in the `since` struct tags of
 // the fields of t, at any depth.
-func clusterVersionRequiredByType(t reflect.Type) (level uint32) {
+func featureLevelRequiredByType(t reflect.Type) (level uint32) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
-		return clusterVersionRequiredByType(t.Elem())
+		return featureLevelRequiredByType(t.Elem())
 	case reflect.Struct:
 		for i := range t.NumField() {
 			if f := t.Field(i); f.IsExported() {
-				level = max(level, clusterVersionRequiredByField(f), clusterVersionRequiredByType(f.Type))
+				level = max(level, featureLevelRequiredByField(f), featureLevelRequiredByType(f.Type))
 			}
 		}
 	}

@@ -26,11 +26,11 @@ func TestNewManifestFieldRaisesFeatureLevelOnlyWhenSet(t *testing.T) {
 		{spec{Second: "x", List: []block{{Later: 1}}}, 3},
 		{spec{ByName: map[string]*block{"a": {Later: 1}}}, 3},
 	} {
-		if got := clusterVersionRequiredByValue(reflect.ValueOf(&tt.spec)); got != tt.want {
+		if got := featureLevelRequiredByValue(reflect.ValueOf(&tt.spec)); got != tt.want {
 			t.Errorf("%+v needs feature level %d, want %d", tt.spec, got, tt.want)
 		}
 	}
-	if got := clusterVersionRequiredByType(reflect.TypeFor[*spec]()); got != 3 {
+	if got := featureLevelRequiredByType(reflect.TypeFor[*spec]()); got != 3 {
 		t.Errorf("the highest tag is %d, want 3", got)
 	}
 }

@@ -155,6 +155,7 @@ func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []str
 			tenants = append(tenants, t)
 		}
 	}
+	slices.Sort(tenants)
 	if len(tenants) == 0 {
 		return nil, fmt.Errorf("%s owns no keys", owner)
 	}
