@@ -21,7 +21,7 @@ type logSink struct {
 	name string
 
 	mu              sync.Mutex
-	intervalStart   time.Time
+	rateWindowStart time.Time
 	linesInInterval int
 	droppedLines    int
 	closed          bool
@@ -39,9 +39,9 @@ func (s *logSink) logLine(stream string, line []byte, cut bool) {
 	if s.closed {
 		return
 	}
-	if now := time.Now(); now.Sub(s.intervalStart) >= logRateLimitInterval {
+	if now := time.Now(); now.Sub(s.rateWindowStart) >= logRateLimitInterval {
 		s.reportDropped()
-		s.intervalStart, s.linesInInterval = now, 0
+		s.rateWindowStart, s.linesInInterval = now, 0
 	}
 	if s.linesInInterval >= maxLogLinesPerInterval {
 		s.droppedLines++
