@@ -20,11 +20,11 @@ type logSink struct {
 	log  *zap.Logger
 	name string
 
-	mu              sync.Mutex
-	rateWindowStart time.Time
-	linesInInterval int
-	droppedLines    int
-	closed          bool
+	mu                sync.Mutex
+	rateWindowStart   time.Time
+	linesInRateWindow int
+	droppedLines      int
+	closed            bool
 }
 
 func newLogSink(log *zap.Logger, name string) *logSink { return &logSink{log: log, name: name} }
@@ -41,13 +41,13 @@ func (s *logSink) logLine(stream string, line []byte, cut bool) {
 	}
 	if now := time.Now(); now.Sub(s.rateWindowStart) >= logRateLimitInterval {
 		s.reportDropped()
-		s.rateWindowStart, s.linesInInterval = now, 0
+		s.rateWindowStart, s.linesInRateWindow = now, 0
 	}
-	if s.linesInInterval >= maxLogLinesPerInterval {
+	if s.linesInRateWindow >= maxLogLinesPerInterval {
 		s.droppedLines++
 		return
 	}
-	s.linesInInterval++
+	s.linesInRateWindow++
 	s.log.Info("plugin output", zap.String("plugin", s.name), zap.String("stream", stream),
 		zap.String("line", escapeForLog(string(line))), zap.Bool("cut", cut))
 }

@@ -127,7 +127,7 @@ func VerifyBatch(raw []byte, key ed25519.PublicKey) (*Batch, error) {
 	}
 
 	for i := range b.Sums {
-		if !b.Sums[i].valid(int64(count)) {
+		if !b.Sums[i].isValidFor(int64(count)) {
 			return nil, fmt.Errorf("%w: sum %d of %d receipts is out of range", ErrBatch, i, count)
 		}
 	}

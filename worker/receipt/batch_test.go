@@ -121,7 +121,7 @@ func TestBatchRevealsNoRequestOrUserDetails(t *testing.T) {
 func TestUsageTotalsThatNoReceiptsCouldProduceAreInvalid(t *testing.T) {
 	r := sampleReceipt()
 	good := sumReceipts([]Receipt{r, r}, time.UTC)[0]
-	if !good.valid(2) || good.valid(1) {
+	if !good.isValidFor(2) || good.isValidFor(1) {
 		t.Fatal("the sum of two receipts must be valid for two receipts and invalid for one")
 	}
 	for name, change := range map[string]func(*Sum){
@@ -151,7 +151,7 @@ func TestUsageTotalsThatNoReceiptsCouldProduceAreInvalid(t *testing.T) {
 	} {
 		s := good
 		change(&s)
-		if s.valid(2) {
+		if s.isValidFor(2) {
 			t.Errorf("%s: accepted", name)
 		}
 	}
@@ -298,7 +298,7 @@ func FuzzDecodeBatchBody(f *testing.F) {
 			return
 		}
 		for _, s := range b.Sums {
-			if s.valid(2) && (s.Requests > 2 || s.InputTokens < 0 || s.Cost.Cmp(bulkhead.Total{}) < 0) {
+			if s.isValidFor(2) && (s.Requests > 2 || s.InputTokens < 0 || s.Cost.Cmp(bulkhead.Total{}) < 0) {
 				t.Errorf("accepted %+v", s)
 			}
 		}

@@ -176,11 +176,11 @@ func sumReceipts(receipts []Receipt, zone *time.Location) []Sum {
 	return out
 }
 
-// valid reports whether s can be the sum of n valid receipts. n must not exceed MaxReceipts.
-func (s *Sum) valid(n int64) bool {
+// isValidFor reports whether s can be the sum of n valid receipts. n must not exceed MaxReceipts.
+func (s *Sum) isValidFor(numReceipts int64) bool {
 	validTime := s.Last >= 0 && s.Last <= maxUnixMillis
 	profileMatches := (s.HeldMS > 0) == (s.Profile != "")
-	return validTime && profileMatches && s.isWellFormed() && s.isWithinRange(n) && s.isConsistent()
+	return validTime && profileMatches && s.isWellFormed() && s.isWithinRange(numReceipts) && s.isConsistent()
 }
 
 // isWellFormed reports whether the strings in d can come from a valid receipt.
