@@ -176,8 +176,8 @@ billing-demo: build ## Close a month, verify and tamper with its statement, and 
 bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 	$(SYSTEMTEST) bench
 	$(GO_TEST) -count=1 -v -run Precision -bench Find ./worker/internal/pii
-	$(GO_TEST) -count=1 -v -run GrepOpensFewBlocks ./worker/internal/requestlog -records 1000000
-	$(GO_TEST) -count=1 -run MaskedPersonalDataReachesNoProviderLogOrFile ./supervisor/e2e -planted 100000
+	$(GO_TEST) -count=1 -v -run TestSearchForRareWordReadsFewIndexBlocks ./worker/internal/requestlog -records 1000000
+	$(GO_TEST) -count=1 -run TestMaskedPersonalDataReachesNoProviderLogOrFile ./supervisor/e2e -planted 100000
 
 .PHONY: ledger
 ledger: ## Measure reports over RECEIPTS (default 10000000) beside DuckDB and SQLite

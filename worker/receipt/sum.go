@@ -176,7 +176,7 @@ func sumReceipts(receipts []Receipt, zone *time.Location) []Sum {
 	return out
 }
 
-// isValidFor reports whether s can be the sum of n valid receipts. n must not exceed MaxReceipts.
+// isValidFor reports whether s can be the sum of numReceipts valid receipts, at most MaxReceipts.
 func (s *Sum) isValidFor(numReceipts int64) bool {
 	validTime := s.Last >= 0 && s.Last <= maxUnixMillis
 	profileMatches := (s.HeldMS > 0) == (s.Profile != "")
