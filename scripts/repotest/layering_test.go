@@ -68,6 +68,7 @@ var forbiddenDependencies = []struct {
 	{supervisorProgram, "worker/internal", "the supervisor uses only the worker's public packages"},
 	{supervisorProgram, "plugins/provider", "adapters run in workers"},
 	{supervisorProgram, "gpu/gputest", "a production binary must not contain simulated GPUs"},
+	{"supervisor/internal/admin/client", "cluster", "a client knows the admin API and nothing behind it"},
 	{"supervisor/internal/node/controller", "cluster/streams", "leases and the controller must not queue behind tenant traffic"},
 	{"cluster", "cluster/streams", "Raft must not queue behind tenant traffic"},
 }

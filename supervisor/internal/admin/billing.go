@@ -77,7 +77,7 @@ func (h *billingHandlers) getStatement(_ context.Context, in *statementInput) (*
 // correction's Bound, which clients may not choose. If the correction sets the price of provider calls whose cost was
 // unknown, Bound is the most that those calls can have cost according to the ledger. The state machine rejects
 // corrections that add up to more.
-func (h *billingHandlers) authzResourceForCorrection(_ context.Context, in *bodyInput[command.CorrectUsage]) (authz.Resource, error) {
+func (h *billingHandlers) authzResourceForCorrection(_ context.Context, in *bodyInput[wire.ChargeCorrection]) (authz.Resource, error) {
 	correction := &in.Body
 	correction.Bound = bulkhead.Total{}
 
@@ -108,10 +108,11 @@ func (h *billingHandlers) authzResourceForCorrection(_ context.Context, in *body
 	return resource, nil
 }
 
-func (h *billingHandlers) correctCharge(ctx context.Context, in *bodyInput[command.CorrectUsage]) (*noContent, error) {
-	in.Body.Reason = authz.CallerFrom(ctx).Reason
-	in.Body.By = callerName(ctx)
-	_, err := h.commitCommand(ctx, "record correction", in.commandID, &in.Body)
+func (h *billingHandlers) correctCharge(ctx context.Context, in *bodyInput[wire.ChargeCorrection]) (*noContent, error) {
+	correction := command.CorrectUsage(in.Body)
+	correction.Reason = authz.CallerFrom(ctx).Reason
+	correction.By = callerName(ctx)
+	_, err := h.commitCommand(ctx, "record correction", in.commandID, &correction)
 	return nil, err
 }
 

@@ -58,7 +58,7 @@ func (a *app) reconcileInvoicesCommand() *cobra.Command {
 				}
 				resolve = false // Compare once more to show the remaining differences.
 				for _, c := range r.Resolved {
-					if err := api.CorrectCharge(cmd.Context(), c); err != nil {
+					if err := api.CorrectCharge(cmd.Context(), wire.ChargeCorrection(c)); err != nil {
 						return err
 					}
 				}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
@@ -108,7 +108,7 @@ func (a *app) statementVerifyCommand() *cobra.Command {
 }
 
 func (a *app) billingCorrectionCommand() *cobra.Command {
-	var c command.CorrectUsage
+	var c wire.ChargeCorrection
 	var tenant, cost, evidence string
 	cmd := &cobra.Command{
 		Use:   "correct DAY --tenant T --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT",

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
@@ -260,7 +259,7 @@ func (c *Client) Statement(ctx context.Context, tenant, month string) (wire.Stat
 }
 
 // CorrectCharge records a correction of a tenant's charges for one day.
-func (c *Client) CorrectCharge(ctx context.Context, correction command.CorrectUsage) error {
+func (c *Client) CorrectCharge(ctx context.Context, correction wire.ChargeCorrection) error {
 	return c.do(ctx, post("corrections").withBody(correction), nil)
 }
 
