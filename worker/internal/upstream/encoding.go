@@ -103,6 +103,6 @@ func newDeflateReader(r io.Reader) (io.Reader, error) {
 	return flate.NewReader(buffered), nil
 }
 
-func newBrotliReader(r io.Reader) (io.Reader, error) {
+func newBrotliReader(r io.Reader) (io.Reader, error) { //nolint:unparam // All decompressors have this signature.
 	return brotli.NewReader(r), nil
 }
