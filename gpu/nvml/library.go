@@ -85,7 +85,7 @@ func errorFromReturn(action string, ret nvml.Return) error {
 	case nvml.ERROR_TIMEOUT:
 		kind = gpu.ErrTimeout
 	default:
-		return fmt.Errorf("%s: %s (NVML %d)", action, ret, int(ret))
+		return fmt.Errorf("%s: %s (NVML %d)", action, ret.Error(), int(ret))
 	}
-	return fmt.Errorf("%s: %w (NVML %d: %s)", action, kind, int(ret), ret)
+	return fmt.Errorf("%s: %w (NVML %d: %s)", action, kind, int(ret), ret.Error())
 }
