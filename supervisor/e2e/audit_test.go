@@ -298,9 +298,13 @@ func TestEditedAuditLogIsDetected(t *testing.T) {
 			}
 			return nil
 		})
-		if m := n.adminGet("/metrics", "").Body; strings.Contains(m, "\nbulkhead_audit_damaged_logs 0\n") {
-			t.Errorf("%s: the metrics do not report the damage", d.name)
-		}
+		// The event above may stem from an earlier case, so this start's check may not have finished yet.
+		eventually(t, "the metrics report the damage: "+d.name, func() error {
+			if strings.Contains(n.adminGet("/metrics", "").Body, "\nbulkhead_audit_damaged_logs 0\n") {
+				return errors.New("bulkhead_audit_damaged_logs is 0")
+			}
+			return nil
+		})
 		n.chat(200, fraud.Key, chatBody("x"))
 		n.stop()
 		requireNoError(t, os.Remove(file+".damaged")) // The node keeps the damaged file.
