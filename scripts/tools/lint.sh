@@ -7,6 +7,11 @@ cd "$(dirname "$0")/../.."
 golangci_version=2.12.2
 actionlint_version=1.7.12
 
+# Cached findings hold absolute paths. If checkouts share a cache and one is deleted, the exclusions
+# that read the source stop matching, so each checkout gets a cache of its own.
+checkout_id=$(pwd -P | cksum | cut -d ' ' -f 1)
+export GOLANGCI_LINT_CACHE="${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead/golangci-lint-cache/$checkout_id"
+
 # The result depends on the version, so a golangci-lint on the PATH is used only if it matches.
 if golangci-lint version 2>/dev/null | grep -qF " $golangci_version "; then
   golangci=(golangci-lint)
