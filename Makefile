@@ -8,7 +8,10 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 # Workers run under their own user IDs, so the programs must be executable by everyone.
 GO_BUILD := umask 022; go build -ldflags '$(LDFLAGS)'
 # `make lint` runs the vet checks. Repeating them in `go test` would cost minutes on a cold cache.
-GO_TEST    := go test -vet=off
+GO_TEST := go test -vet=off
+# Tests that import a large third-party SDK have the build tag sdk. `make test` omits them, because
+# compiling the SDKs takes longer than running all other tests.
+GO_TEST_ALL := $(GO_TEST) -tags sdk
 SYSTEMTEST := go run ./scripts/systemtest
 # Makes the end-to-end tests use the programs in bin/ instead of building their own.
 USE_BIN := BULKHEAD_BIN=$(CURDIR)/bin
@@ -18,7 +21,8 @@ PLUGIN_PACKAGES := $(foreach name,anthropic bedrock echo gemini openai,./plugins
 
 # Programs, tests and linters use the same settings, so that they share the build cache.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -buildvcs=false -trimpath
+# The linker strips debug information, so the compiler does not generate it.
+export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 
 .PHONY: help
 help:
@@ -82,6 +86,12 @@ clean: ## Remove bin/, dist/ and the data of `make run`
 test: require-go ## Run the short tests of every package, including end-to-end tests; needs only Go
 	$(GO_TEST) -short ./...
 
+SDK_TEST_PACKAGES = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build sdk' .)))
+
+.PHONY: test-sdk
+test-sdk: build ## Run the short tests that use third-party SDKs: OpenAI, OpenTelemetry, Grafana, libphonenumber
+	$(USE_BIN) $(GO_TEST_ALL) -short $(SDK_TEST_PACKAGES)
+
 .PHONY: lint
 lint: require-go ## Run golangci-lint, shellcheck and actionlint
 	scripts/tools/lint.sh
@@ -123,7 +133,7 @@ vuln: require-go ## Check for known vulnerabilities with govulncheck (GOVULNDB: 
 
 .PHONY: check
 check: lint build idps ## Run the long suites below at moderate sizes; takes more than an hour
-	CGO_ENABLED=1 $(GO_TEST) -race -timeout 60m ./...
+	CGO_ENABLED=1 $(GO_TEST_ALL) -race -timeout 60m ./...
 	scripts/tools/fuzz.sh 500x
 	$(SYSTEMTEST) exact
 	$(SYSTEMTEST) chaos -kills 100
@@ -175,7 +185,7 @@ billing-demo: build ## Close a month, verify and tamper with its statement, and 
 .PHONY: bench
 bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 	$(SYSTEMTEST) bench
-	$(GO_TEST) -count=1 -v -run Precision -bench Find ./worker/internal/pii
+	$(GO_TEST_ALL) -count=1 -v -run Precision -bench Find ./worker/internal/pii
 	$(GO_TEST) -count=1 -v -run TestSearchForRareWordReadsFewIndexBlocks ./worker/internal/requestlog -records 1000000
 	$(GO_TEST) -count=1 -run TestMaskedPersonalDataReachesNoProviderLogOrFile ./supervisor/e2e -planted 100000
 
@@ -226,13 +236,13 @@ idps: ## Build the identity providers that the single sign-on tests use
 monitoring: build ## Test metrics, alert rules and the dashboard with Prometheus
 	@{ command -v promtool && command -v prometheus; } >/dev/null || \
 	{ echo "Prometheus with promtool is needed: apt-get install prometheus"; exit 1; }
-	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlertRulesPassPromtoolTests|TestGrafanaDashboardFileMatchesGeneratorAndSchema|TestDashboardAndAlertsUseExportedMetrics' \
+	$(USE_BIN) $(GO_TEST_ALL) -count=1 -run 'TestAlertRulesPassPromtoolTests|TestGrafanaDashboardFileMatchesGeneratorAndSchema|TestDashboardAndAlertsUseExportedMetrics' \
 	./configs/monitoring ./supervisor/e2e
 
 .PHONY: collector
 collector: build ## Test the OTLP export with the OpenTelemetry Collector's receiver, and measure its cost
 	cd scripts/compat/collector && go test -count=1 .
-	$(USE_BIN) $(GO_TEST) -run '^$$' -bench TelemetryCost -benchtime 10x -timeout 30m ./supervisor/e2e
+	$(USE_BIN) $(GO_TEST_ALL) -run '^$$' -bench TelemetryCost -benchtime 10x -timeout 30m ./supervisor/e2e
 
 .PHONY: terraform-test
 terraform-test: ## Run the tests of the Terraform provider, which is a separate module

@@ -29,7 +29,8 @@ func Splice(body []byte, edits []Edit) []byte {
 	return append(out, body[at:]...)
 }
 
-// InsertMember returns the edit that adds a first member to the JSON object body. value is raw JSON.
+// InsertMember returns the edit that inserts a member at the start of the JSON object body, before any
+// existing members. value is raw JSON.
 func InsertMember(body []byte, name, value string) Edit {
 	at := skipSpace(body, 0) + 1
 	text := Quote(name) + ":" + value

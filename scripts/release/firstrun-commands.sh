@@ -22,6 +22,6 @@ test "$(bin/bulkhead logs --tenant acme -o json | wc -l)" = 2
 bin/bulkhead doctor || true # It reports the sandbox layers that a container does not allow.
 
 # Run one end-to-end test as `make test` does, which builds programs and starts a node.
-CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath' go test -short -run 'TestCLIScenarios/dev' ./supervisor/e2e
+CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath -gcflags=all=-dwarf=false' go test -short -run 'TestCLIScenarios/dev' ./supervisor/e2e
 pkill -INT -x bulkhead
 wait

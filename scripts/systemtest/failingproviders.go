@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,8 +18,6 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
-	"github.com/openai/openai-go/v3"
-	"github.com/openai/openai-go/v3/option"
 	"golang.org/x/sys/unix"
 )
 
@@ -81,64 +78,43 @@ func startFailingProviders() ([]*failingProvider, error) {
 	}, nil
 }
 
-// sdkTimeout is the request timeout of the SDKs. scripts/compat/clients/calls.mjs uses the same.
-const sdkTimeout = 4 * time.Second
-
 // sdkCall is the result of one chat call of an SDK, including its retries.
 type sdkCall struct {
 	Seconds float64 `json:"seconds"`
 	Outcome string  `json:"outcome"` // "ok", "timeout", "invalid" or "error <status>"
 }
 
-// sdk makes count sequential chat calls with a client library's default retry policy.
+// sdk is a program that makes chat calls with a client library's default retry policy.
 type sdk struct {
-	name string
-	call func(baseURL, key, model string, count int) ([]sdkCall, error)
+	name    string
+	dir     string // working directory, relative to scripts/compat/clients
+	command []string
 }
 
-var sdks = []sdk{{"openai-node", callWithNodeSDK}, {"openai-go", callWithGoSDK}}
+var sdks = []sdk{
+	{"openai-node", ".", []string{"node", "calls.mjs"}},
+	{"openai-go", "goclients", []string{"go", "run", "./calls"}},
+}
 
-func callWithNodeSDK(baseURL, key, model string, count int) ([]sdkCall, error) {
+// call makes count sequential chat calls.
+func (s sdk) call(baseURL, key, model string, count int) ([]sdkCall, error) {
 	root, err := testbed.ModuleRoot(".")
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command("node", "calls.mjs")
-	cmd.Dir = filepath.Join(root, "scripts", "compat", "clients")
+
+	cmd := exec.Command(s.command[0], s.command[1:]...)
+	cmd.Dir = filepath.Join(root, "scripts", "compat", "clients", s.dir)
 	cmd.Env = append(os.Environ(), "BASE_URL="+baseURL, "KEY="+key, "MODEL="+model, fmt.Sprint("CALLS=", count))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("run calls.mjs (it needs `npm ci` in %s): %w", cmd.Dir, err)
+		return nil, fmt.Errorf("call with %s (`make clients` installs the SDKs): %w", s.name, err)
 	}
 
 	var calls []sdkCall
 	err = json.Unmarshal(out, &calls)
 	return calls, err
-}
-
-func callWithGoSDK(baseURL, key, model string, count int) ([]sdkCall, error) {
-	client := openai.NewClient(option.WithBaseURL(baseURL), option.WithAPIKey(key), option.WithRequestTimeout(sdkTimeout))
-	params := openai.ChatCompletionNewParams{Model: model, Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage("hello")}}
-
-	var calls []sdkCall
-	for range count {
-		start := time.Now()
-		completion, err := client.Chat.Completions.New(context.Background(), params)
-
-		call := sdkCall{Seconds: time.Since(start).Seconds(), Outcome: "ok"}
-		var apiErr *openai.Error
-		switch {
-		case errors.As(err, &apiErr):
-			call.Outcome = fmt.Sprintf("error %d", apiErr.StatusCode)
-		case errors.Is(err, context.DeadlineExceeded):
-			call.Outcome = "timeout"
-		case err != nil || len(completion.Choices) != 1 || completion.Choices[0].Message.Content == "":
-			call.Outcome = "invalid"
-		}
-		calls = append(calls, call)
-	}
-	return calls, nil
 }
 
 // failoverRoute defines a provider and a route, both named %[1]s, that fail over to the mock provider.

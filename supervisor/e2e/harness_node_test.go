@@ -18,8 +18,6 @@ import (
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
-	"github.com/openai/openai-go/v3"
-	"github.com/openai/openai-go/v3/option"
 )
 
 // node binds a testbed.Node to a test. Its unexported methods fail the test instead of returning
@@ -397,12 +395,6 @@ func (n *node) chat(wantStatus int, key, body string, header ...string) testbed.
 		n.t.Fatalf("status %d, want %d: %s", resp.Status, wantStatus, resp.Body)
 	}
 	return resp
-}
-
-// openAIClient returns an OpenAI SDK client for the node that does not retry.
-func (n *node) openAIClient(key string) openai.Client {
-	return openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(key),
-		option.WithMaxRetries(0), option.WithHTTPClient(testbed.HTTPClient))
 }
 
 // stream is a streaming response that is still being received.

@@ -1,49 +1,20 @@
+//go:build sdk
+
 package e2e_test
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/openai/openai-go/v3"
 	"github.com/openai/openai-go/v3/responses"
 )
-
-// serveNonChatAPIs implements OpenAI's endpoints for stored responses, images, audio and moderation.
-// Its only stored response has the ID resp_1.
-func serveNonChatAPIs(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body)
-	w.Header().Set("Content-Type", "application/json")
-	path := r.Method + " " + strings.TrimPrefix(r.URL.Path, "/v1/")
-	previous := "null"
-	if bytes.Contains(body, []byte(`"resp_1"`)) {
-		previous = `"resp_1"`
-	}
-	switch path {
-	case "POST responses", "GET responses/resp_1", "POST responses/resp_1/cancel":
-		fmt.Fprintf(w, `{"id":"resp_1","object":"response","status":"completed","output":[],"previous_response_id":%s,"usage":{"input_tokens":5,"output_tokens":7,"total_tokens":12}}`, previous)
-	case "DELETE responses/resp_1", "GET responses/resp_1/input_items":
-		io.WriteString(w, `{"object":"list","data":[]}`)
-	case "POST images/generations":
-		io.WriteString(w, `{"created":1,"data":[{"b64_json":"QQ=="}],"usage":{"input_tokens":5,"output_tokens":7,"total_tokens":12}}`)
-	case "POST audio/speech":
-		w.Header().Set("Content-Type", "audio/mpeg")
-		w.Write(bytes.Repeat([]byte{0, 0xff, '\n'}, 100_000))
-	case "POST audio/transcriptions":
-		fmt.Fprintf(w, `{"text":"%d bytes","usage":{"type":"duration","seconds":2}}`, bytes.Count(body, []byte{0xfe}))
-	case "POST moderations":
-		io.WriteString(w, `{"id":"m","results":[{"flagged":true}]}`)
-	default:
-		w.WriteHeader(404)
-	}
-}
 
 // The SDK can use stored responses, images, audio and moderation. Another tenant cannot retrieve the
 // stored responses.

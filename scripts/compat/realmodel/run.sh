@@ -26,7 +26,7 @@ cp scripts/compat/realmodel/server.mjs scripts/compat/realmodel/package.json "$r
 if [ ! -d "$runtime/node_modules/node-llama-cpp" ]; then
   (cd "$runtime" && npm install --no-audit --no-fund --loglevel=error) || { echo "realmodel: npm cannot install node-llama-cpp" >&2; exit 1; }
 fi
-free() { go run ./scripts/compat/realmodel/transcript -free; }
+free() { go -C scripts/compat/clients/goclients run ./transcript -free; }
 port=$(free); data=$(free); admin=$(free)
 (cd "$runtime" && exec node server.mjs "$MODEL" "$port") > "$work/model.log" 2>&1 & model=$!
 bin/bulkhead dev --data "$work/data" --listen "127.0.0.1:$data" --admin-listen "127.0.0.1:$admin" > "$work/node.log" 2>&1 & node=$!
@@ -66,7 +66,7 @@ spec:
 YAML
 key=$(bulkhead key create --tenant real --project assistant --env prod --service-account writer -o json | sed 's/.*"key": *"\([^"]*\)".*/\1/' | grep -o 'bh_[A-Za-z0-9_]*' | head -1)
 export BASE_URL="$BULKHEAD_URL/v1" REAL_KEY=$key ECHO_KEY=$GLOBEX_PROD_KEY
-go run ./scripts/compat/realmodel/transcript
+go -C scripts/compat/clients/goclients run ./transcript
 sleep 1.5 # Receipts are committed once a second.
 show() { echo; echo "\$ bulkhead $*"; bulkhead "$@"; }
 show usage report --by tenant,model

@@ -184,7 +184,7 @@ func (h *requestLogHandlers) streamLogs(ctx context.Context, query *wire.LogsQue
 		defer body.Close()
 		encoder := newLogEncoder(out)
 		return forEachLastAttemptRecord(body, tenant, query.Env, func(record *receipt.Record) error {
-			return encoder.Encode(toLogLine(record))
+			return encoder.Encode(wire.NewLogLine(record))
 		})
 	}), nil
 }
@@ -266,7 +266,7 @@ func (h *requestLogHandlers) sendNewLines(
 	body.Close()
 
 	for _, record := range slices.Backward(newestFirst) {
-		err = errors.Join(err, encoder.Encode(toLogLine(record)))
+		err = errors.Join(err, encoder.Encode(wire.NewLogLine(record)))
 		lastSent = record
 	}
 	return lastSent, err
@@ -283,68 +283,4 @@ func (c lastSeenUsageSeqByTenant) advance(view *state.View, id bulkhead.TenantID
 	moved := c[id] != tenant.AppliedSeq
 	c[id] = tenant.AppliedSeq
 	return moved
-}
-
-func toLogLine(record *receipt.Record) wire.LogLine {
-	return wire.LogLine{
-		RequestID: record.Request,
-		Tenant:    record.Tenant,
-		Project:   record.Project,
-		Env:       record.Env,
-		Account:   record.Account,
-		KeyID:     record.Key,
-		KeyOwner:  record.KeyOwner,
-		User:      record.User,
-		Feature:   record.Feature,
-		Epoch:     record.Epoch,
-		Seq:       record.Seq,
-
-		Endpoint:      record.Endpoint,
-		Model:         record.Model,
-		Provider:      record.Provider,
-		UpstreamModel: record.UpstreamModel,
-		Stream:        record.Stream,
-		Clamped:       record.Clamped,
-		Found:         record.Masked,
-		Instructions:  record.Instructions,
-		Status:        record.Status,
-		Outcome:       record.Outcome,
-		Code:          record.Code,
-		Attempts:      record.Attempt,
-		Details:       record.Details,
-
-		InputTokens:      record.Usage.InputTokens(),
-		OutputTokens:     record.Usage.OutputTokens(),
-		CacheReadTokens:  record.Usage.CacheRead,
-		CacheWriteTokens: record.Usage.CacheWrite,
-		ReasoningTokens:  record.Usage.Reasoning,
-		Usage:            usageCountsByBillingCategory(&record.Usage),
-
-		Cost:       record.Cost,
-		Currency:   record.Currency,
-		Estimated:  record.Estimated,
-		Suspect:    record.Suspect,
-		Unknown:    record.Unknown,
-		UpperBound: record.UpperBound,
-		Unpriced:   record.Unpriced,
-		PriceBook:  record.PriceBook,
-
-		StartedAt: wire.FormatMillis(record.StartedAt),
-		SettledAt: wire.FormatMillis(record.SettledAt),
-		Day:       record.Day,
-		QueueMS:   record.QueueMS,
-		FirstMS:   record.FirstMS,
-		LatencyMS: record.LatencyMS,
-	}
-}
-
-// usageCountsByBillingCategory returns the nonzero counters of usage, keyed by names such as "input" and "output".
-func usageCountsByBillingCategory(usage *bulkhead.Usage) map[string]int64 {
-	counts := map[string]int64{}
-	for class := range bulkhead.Class(bulkhead.NumClasses) {
-		if count := *usage.Counter(class); count != 0 {
-			counts[class.Name()] = count
-		}
-	}
-	return counts
 }

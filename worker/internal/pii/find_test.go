@@ -3,13 +3,11 @@ package pii
 import (
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/nyaruka/phonenumbers"
 )
 
 // maskerWithAllDetectors returns a Masker with every built-in detector.
@@ -88,18 +86,4 @@ func describeMatches(text string, matches []match) (out []string) {
 		out = append(out, h.detector.name+"="+text[h.start:h.end])
 	}
 	return out
-}
-
-func TestCallingCodesMatchLibphonenumber(t *testing.T) {
-	all, err := phonenumbers.MetadataCollection()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, region := range all.GetMetadata() {
-		for _, kind := range []*phonenumbers.PhoneNumberDesc{region.GetFixedLine(), region.GetMobile()} {
-			if n := kind.GetExampleNumber(); n != "" && !hasCallingCode(digitsOf(strconv.Itoa(int(region.GetCountryCode()))+n)) {
-				t.Errorf("+%d %s is not known", region.GetCountryCode(), n)
-			}
-		}
-	}
 }

@@ -1,3 +1,5 @@
+//go:build sdk
+
 package pii
 
 import (
@@ -8,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -165,6 +168,20 @@ func TestPrecisionOfDetectorsOnGeneratedValuesIsHigh(t *testing.T) {
 		t.Logf("%-12s recall %.3f  precision %.3f", name, recall, precision)
 		if recall < .95 || precision < .9 {
 			t.Errorf("%s: %q", name, faults[name][:min(len(faults[name]), 12)])
+		}
+	}
+}
+
+func TestCallingCodesMatchLibphonenumber(t *testing.T) {
+	all, err := phonenumbers.MetadataCollection()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, region := range all.GetMetadata() {
+		for _, kind := range []*phonenumbers.PhoneNumberDesc{region.GetFixedLine(), region.GetMobile()} {
+			if n := kind.GetExampleNumber(); n != "" && !hasCallingCode(digitsOf(strconv.Itoa(int(region.GetCountryCode()))+n)) {
+				t.Errorf("+%d %s is not known", region.GetCountryCode(), n)
+			}
 		}
 	}
 }

@@ -20,7 +20,7 @@ func CheckFencing(calls []Call, log Log) []error {
 	calls = slices.Clone(calls)
 	slices.SortStableFunc(calls, func(a, b Call) int { return cmp.Compare(a.ArrivalMicros, b.ArrivalMicros) })
 
-	timeline, violations := buildWorkerRunTimeline(calls, log)
+	timeline, violations := buildEpochTimeline(calls, log)
 	for _, call := range calls {
 		if err := timeline.checkCallNotFromReplacedWorker(call, log); err != nil {
 			violations = append(violations, err)
@@ -29,30 +29,30 @@ func CheckFencing(calls []Call, log Log) []error {
 	return violations
 }
 
-// workerRunPeriod is the period from the first to the last provider call of one epoch (one run of a tenant's worker).
-type workerRunPeriod struct {
+// epochPeriod is the period from the first to the last provider call of one epoch (one run of a tenant's worker).
+type epochPeriod struct {
 	epoch               uint64
 	firstCall, lastCall Call
 }
 
 // wasSentAfterStart reports whether call reached the provider so long after the first call of the
 // epoch s that network delay cannot explain it, so that it must have been sent after that epoch began.
-func (s workerRunPeriod) wasSentAfterStart(call Call) bool {
+func (s epochPeriod) wasSentAfterStart(call Call) bool {
 	return call.ArrivalMicros > s.firstCall.ArrivalMicros+maxProviderCallNetworkDelayMicros
 }
 
 // millisAfterStart returns how many milliseconds after the first provider call of the epoch s the
 // given call arrived.
-func (s workerRunPeriod) millisAfterStart(call Call) int64 {
+func (s epochPeriod) millisAfterStart(call Call) int64 {
 	return (call.ArrivalMicros - s.firstCall.ArrivalMicros) / 1000
 }
 
-// workerRunTimeline holds the active period of each epoch (run of a tenant's worker), oldest first.
-type workerRunTimeline []workerRunPeriod
+// epochTimeline holds the active period of each epoch (run of a tenant's worker), oldest first.
+type epochTimeline []epochPeriod
 
-// workerRunThatLoggedOutcome returns the epoch (run of the tenant's worker) that wrote the outcome of call to the
+// epochThatLoggedOutcome returns the epoch (run of the tenant's worker) that wrote the outcome of call to the
 // request log. ok is false if no known outcome was logged.
-func workerRunThatLoggedOutcome(call Call, log Log) (epoch uint64, ok bool) {
+func epochThatLoggedOutcome(call Call, log Log) (epoch uint64, ok bool) {
 	for _, r := range log[call.RequestID] {
 		if r.Attempts == call.Attempt && r.Code != CodeOutcomeUnknown {
 			return r.Epoch, true
@@ -61,24 +61,24 @@ func workerRunThatLoggedOutcome(call Call, log Log) (epoch uint64, ok bool) {
 	return 0, false
 }
 
-// buildWorkerRunTimeline derives the active period of each epoch (run of the tenant's worker) from the provider
+// buildEpochTimeline derives the active period of each epoch (run of the tenant's worker) from the provider
 // calls, which are sorted by arrival. It also returns a violation for each call that a second node made
 // during an epoch.
-func buildWorkerRunTimeline(calls []Call, log Log) (workerRunTimeline, []error) {
+func buildEpochTimeline(calls []Call, log Log) (epochTimeline, []error) {
 	callsByEpoch := map[uint64][]Call{}
 	for _, call := range calls {
-		if epoch, ok := workerRunThatLoggedOutcome(call, log); ok {
+		if epoch, ok := epochThatLoggedOutcome(call, log); ok {
 			callsByEpoch[epoch] = append(callsByEpoch[epoch], call)
 		}
 	}
 
-	var timeline workerRunTimeline
+	var timeline epochTimeline
 	var violations []error
 	for _, epoch := range slices.Sorted(maps.Keys(callsByEpoch)) {
 		epochCalls := callsByEpoch[epoch]
 		owner := nodeWithMostCalls(epochCalls)
 		first := slices.IndexFunc(epochCalls, func(call Call) bool { return call.Node == owner })
-		span := workerRunPeriod{epoch: epoch, firstCall: epochCalls[first]}
+		span := epochPeriod{epoch: epoch, firstCall: epochCalls[first]}
 
 		// A worker may also log calls that the tenant's previous node sent. Those arrive before or just after
 		// the worker's own first call, so only later calls from another node are violations.
@@ -106,9 +106,9 @@ func nodeWithMostCalls(calls []Call) string {
 
 // checkCallNotFromReplacedWorker returns an error if call reached the provider after a newer worker had
 // replaced its sender.
-func (t workerRunTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error {
-	if epoch, ok := workerRunThatLoggedOutcome(call, log); ok {
-		next := slices.IndexFunc(t, func(s workerRunPeriod) bool { return s.epoch > epoch })
+func (t epochTimeline) checkCallNotFromReplacedWorker(call Call, log Log) error {
+	if epoch, ok := epochThatLoggedOutcome(call, log); ok {
+		next := slices.IndexFunc(t, func(s epochPeriod) bool { return s.epoch > epoch })
 		if next >= 0 && t[next].wasSentAfterStart(call) {
 			return fmt.Errorf("%s: %s of epoch %d reached the provider %d ms after the first call of epoch %d",
 				call.Tenant, call, epoch, t[next].millisAfterStart(call), t[next].epoch)
@@ -119,7 +119,7 @@ func (t workerRunTimeline) checkCallNotFromReplacedWorker(call Call, log Log) er
 	// The worker that sent the call did not log its outcome. Either a later worker logged it as unknown, or
 	// the record was lost with a node.
 	for _, r := range log[call.RequestID] {
-		i := slices.IndexFunc(t, func(s workerRunPeriod) bool { return s.epoch == r.Epoch })
+		i := slices.IndexFunc(t, func(s epochPeriod) bool { return s.epoch == r.Epoch })
 		if i >= 0 && r.Attempts == call.Attempt && t[i].wasSentAfterStart(call) && t[i].firstCall.Node != call.Node {
 			return fmt.Errorf("%s: %s, resolved by epoch %d, reached the provider %d ms after that epoch's first call",
 				call.Tenant, call, r.Epoch, t[i].millisAfterStart(call))
@@ -131,8 +131,8 @@ func (t workerRunTimeline) checkCallNotFromReplacedWorker(call Call, log Log) er
 // checkSenderOfUnloggedCall checks a provider call whose outcome no worker logged. The node that sent it must
 // have been running the tenant's worker: in the epoch that was current when the call
 // arrived, in the next one, or in an epoch between them that logged nothing.
-func (t workerRunTimeline) checkSenderOfUnloggedCall(call Call) error {
-	var current, next *workerRunPeriod
+func (t epochTimeline) checkSenderOfUnloggedCall(call Call) error {
+	var current, next *epochPeriod
 	for i := range t {
 		if t[i].wasSentAfterStart(call) {
 			current = &t[i]

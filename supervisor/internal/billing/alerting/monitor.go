@@ -1,7 +1,6 @@
 package alerting
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -223,10 +222,9 @@ func applyRules(view *state.View, f *Facts) (out []command.Alert) {
 		}
 	}
 	sinks := sinksFor(view, f.Tenant)
+	findings := EvaluateRules(f)
 	for _, r := range rules {
-		found := r.evaluate(f)
-		slices.SortFunc(found, func(a, b Finding) int { return cmp.Compare(a.Subject.String(), b.Subject.String()) })
-		for _, finding := range found {
+		for _, finding := range findings[r.name] {
 			a := newAlert(f, r.name, finding)
 			if _, known := view.Alert(f.Tenant, a.ID); known || today[r.name] >= maxAlertsPerRule {
 				continue

@@ -307,8 +307,8 @@ func TestOffHoursRuleFiresAtNightAndOnWeekends(t *testing.T) {
 		}
 		use := alerting.DailyUsage{Requests: 20}
 		use.Hours[c.hour] = 20
-		found := alerting.Find("off_hours", &alerting.Facts{Now: now, Today: map[alerting.Subject]alerting.DailyUsage{s: use},
-			Baselines: map[alerting.Subject]alerting.Baseline{s: alerting.NewBaseline(&past, now)}})
+		found := alerting.EvaluateRules(&alerting.Facts{Now: now, Today: map[alerting.Subject]alerting.DailyUsage{s: use},
+			Baselines: map[alerting.Subject]alerting.Baseline{s: alerting.NewBaseline(&past, now)}})["off_hours"]
 		if (len(found) > 0) != (c.want != "") || (c.want != "" && !strings.Contains(found[0].Text, c.want)) {
 			t.Errorf("%+v: %+v", c, found)
 		}

@@ -1,6 +1,7 @@
 package alerting
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -23,6 +24,18 @@ type Finding struct {
 type rule struct {
 	name, description string
 	evaluate          func(*Facts) []Finding
+}
+
+// EvaluateRules evaluates every built-in rule on a tenant's usage. It returns the findings by the name
+// of the rule, each list sorted by subject.
+func EvaluateRules(f *Facts) map[string][]Finding {
+	findings := make(map[string][]Finding, len(rules))
+	for _, r := range rules {
+		found := r.evaluate(f)
+		slices.SortFunc(found, func(a, b Finding) int { return cmp.Compare(a.Subject.String(), b.Subject.String()) })
+		findings[r.name] = found
+	}
+	return findings
 }
 
 // Thresholds below which the built-in alert rules do not fire.

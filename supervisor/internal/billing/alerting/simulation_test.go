@@ -62,7 +62,7 @@ func TestCostAlertsRarelyFireOnNormalDaysAndDetectExpensiveDays(t *testing.T) {
 					s := alerting.Subject{Level: "tenant", Name: "x"}
 					f := &alerting.Facts{Tenant: "x", Now: day, Today: map[alerting.Subject]alerting.DailyUsage{s: {Cost: cost,
 						Requests: 9}}, Baselines: map[alerting.Subject]alerting.Baseline{s: usual}}
-					return len(alerting.Find(rule, f)) > 0
+					return len(alerting.EvaluateRules(f)[rule]) > 0
 				}
 				if n >= 28 {
 					looked++

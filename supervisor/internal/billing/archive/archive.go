@@ -87,7 +87,7 @@ func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state
 	if err != nil {
 		return err
 	}
-	if err := readParquet(file, names, fn); err != nil {
+	if err := ReadParquet(file, names, fn); err != nil {
 		return fmt.Errorf("usage of %s until %s: %w", c.Tenant, c.Until, err)
 	}
 	return nil
@@ -254,10 +254,10 @@ func (a *Archive) writeFile(
 	c.RegisteredAt = time.Now().UnixMilli()
 	c.Digest = a.cfg.Cluster.State().View().UsageUntil(tenant.ID, c.Until, func(r *state.UsageRow) { rows = append(rows, *r) })
 	var plain bytes.Buffer
-	t := newParquetWriter(&plain)
+	t := NewParquetWriter(&plain)
 	for i := range rows {
 		c.First, c.Last = min(c.First, rows[i].Day), max(c.Last, rows[i].Day)
-		if err := t.add(&rows[i]); err != nil {
+		if err := t.Add(&rows[i]); err != nil {
 			return false, err
 		}
 	}

@@ -30,14 +30,15 @@ func parquetColumns() []ledger.Column {
 	return all
 }
 
-// parquetWriter writes usage rows as a Parquet file.
-type parquetWriter struct {
+// ParquetWriter writes usage rows as a Parquet file.
+type ParquetWriter struct {
 	*parquet.GenericWriter[any]
 	columns []ledger.Column
 }
 
-func newParquetWriter(w io.Writer) *parquetWriter {
-	t := &parquetWriter{columns: parquetColumns()}
+// NewParquetWriter returns a writer to w. The file is complete after Close.
+func NewParquetWriter(w io.Writer) *ParquetWriter {
+	t := &ParquetWriter{columns: parquetColumns()}
 	nodes := parquet.Group{}
 	for _, c := range t.columns {
 		switch c.Field(new(state.UsageRow)).(type) {
@@ -54,7 +55,8 @@ func newParquetWriter(w io.Writer) *parquetWriter {
 	return t
 }
 
-func (t *parquetWriter) add(r *state.UsageRow) error {
+// Add appends one row to the file.
+func (t *ParquetWriter) Add(r *state.UsageRow) error {
 	values := make(parquet.Row, len(t.columns))
 	for i, c := range t.columns {
 		var v parquet.Value
@@ -78,7 +80,7 @@ func (t *parquetWriter) add(r *state.UsageRow) error {
 // Export writes a usage report as a Parquet file with the same columns as an archive file. The report
 // must be grouped by all dimensions.
 func Export(w io.Writer, report []json.RawMessage) error {
-	t := newParquetWriter(w)
+	t := NewParquetWriter(w)
 	for _, line := range report {
 		var cells map[string]json.RawMessage
 		err := json.Unmarshal(line, &cells)
@@ -90,16 +92,16 @@ func Export(w io.Writer, report []json.RawMessage) error {
 			return fmt.Errorf("read usage: %w", err)
 		}
 		_, r.Hour, _ = strings.Cut(r.Hour, "T") // A report prefixes the hour with the day.
-		if err := t.add(&r); err != nil {
+		if err := t.Add(&r); err != nil {
 			return err
 		}
 	}
 	return t.Close()
 }
 
-// readParquet sums the rows of an archive file by currency and by the given dimensions (nil means
+// ReadParquet sums the rows of an archive file by currency and by the given dimensions (nil means
 // all). It calls fn with the sums of each row group; fn must not retain r.
-func readParquet(file []byte, names []string, fn func(r *state.UsageRow)) error {
+func ReadParquet(file []byte, names []string, fn func(r *state.UsageRow)) error {
 	f, err := parquet.OpenFile(bytes.NewReader(file), int64(len(file)), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
 	if err != nil {
 		return err

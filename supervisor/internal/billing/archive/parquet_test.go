@@ -2,6 +2,8 @@ package archive_test
 
 import (
 	"bytes"
+	"io"
+	"iter"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -51,7 +53,7 @@ func TestParquetRoundTripPreservesAllFields(t *testing.T) {
 		r.InputTokens, r.OutputTokens = r.Usage.InputTokens(), r.Usage.OutputTokens()
 	}
 	var file bytes.Buffer
-	if err := archive.WriteTable(&file, func(yield func(*state.UsageRow) bool) {
+	if err := writeParquet(&file, func(yield func(*state.UsageRow) bool) {
 		for i := range rows {
 			yield(&rows[i])
 		}
@@ -59,7 +61,7 @@ func TestParquetRoundTripPreservesAllFields(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := 0
-	if err := archive.ReadTable(file.Bytes(), nil, func(r *state.UsageRow) {
+	if err := archive.ReadParquet(file.Bytes(), nil, func(r *state.UsageRow) {
 		want := rows[n]
 		if r.Cost.Cmp(want.Cost) != 0 || r.UnknownCost.Cmp(want.UnknownCost) != 0 || r.Corrected.Cmp(want.Corrected) != 0 {
 			t.Fatalf("row %d: %s and %s, want %s and %s", n, r.Cost, r.UnknownCost, want.Cost, want.UnknownCost)
@@ -93,7 +95,7 @@ func TestParquetRoundTripPreservesAllFields(t *testing.T) {
 		for i := range rows {
 			add(want, &rows[i])
 		}
-		if err := archive.ReadTable(file.Bytes(), names, func(r *state.UsageRow) {
+		if err := archive.ReadParquet(file.Bytes(), names, func(r *state.UsageRow) {
 			sums++
 			add(got, r)
 			if r.Model+r.Key+r.Day != "" {
@@ -104,8 +106,19 @@ func TestParquetRoundTripPreservesAllFields(t *testing.T) {
 		}
 	}
 	for _, cut := range slices.Compact([]int{0, 7, file.Len() / 2, file.Len() - 1}) {
-		if err := archive.ReadTable(file.Bytes()[:cut], nil, func(*state.UsageRow) {}); err == nil {
+		if err := archive.ReadParquet(file.Bytes()[:cut], nil, func(*state.UsageRow) {}); err == nil {
 			t.Errorf("%d of %d bytes are read", cut, file.Len())
 		}
 	}
+}
+
+// writeParquet writes rows as a Parquet file.
+func writeParquet(w io.Writer, rows iter.Seq[*state.UsageRow]) error {
+	table := archive.NewParquetWriter(w)
+	for row := range rows {
+		if err := table.Add(row); err != nil {
+			return err
+		}
+	}
+	return table.Close()
 }

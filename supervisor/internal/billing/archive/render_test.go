@@ -1,4 +1,4 @@
-package archive
+package archive_test
 
 import (
 	"encoding/json"
@@ -11,11 +11,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 )
 
-func novemberStatement(t *testing.T) *Statement {
+func novemberStatement(t *testing.T) *archive.Statement {
 	t.Helper()
-	s := &Statement{Cluster: "bank", Tenant: "fraud", Month: "2026-11", TimeZone: "Europe/Berlin",
+	s := &archive.Statement{Cluster: "bank", Tenant: "fraud", Month: "2026-11", TimeZone: "Europe/Berlin",
 		Owner: "o@bank.example", ClosedAt: time.Unix(1_796_000_000, 0).UTC()}
 	for _, line := range []string{
 		`{"month":"2026-11","cost_center":"CC-1","project":"scoring","env":"prod","model":"<fast>","provider":"openai","requests":3,"input_tokens":1000,"output_tokens":200,"cost":"0.005","currency":"USD"}`,
@@ -30,7 +31,7 @@ func novemberStatement(t *testing.T) *Statement {
 		Amount: bulkhead.TotalOf(-250_000_000_000), Currency: "USD", Reason: "an outage",
 	}}}
 	var err error
-	if s.Totals, err = s.totals(); err != nil {
+	if s.Totals, err = s.ComputeTotals(); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -64,7 +65,7 @@ func TestAmountsAreRoundedHalfToEvenInMinorUnits(t *testing.T) {
 		{"-0.016", "EUR", "-0.02"}, {"12.5", "JPY", "12"}, {"13.5", "JPY", "14"}, {"0.0005", "KWD", "0.000"}, {"7", "credits", "7.00"},
 	} {
 		amount, err := bulkhead.ParseTotal(tt[0])
-		if got := (Total{tt[1], amount}).Rounded(); err != nil || got != tt[2] {
+		if got := (archive.Total{Currency: tt[1], Cost: amount}).Rounded(); err != nil || got != tt[2] {
 			t.Errorf("%s %s is %s, want %s (%v)", tt[0], tt[1], got, tt[2], err)
 		}
 	}

@@ -24,7 +24,6 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/statetest"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -242,7 +241,7 @@ func exportRows(t *testing.T, f *admintest.Fixture, dir string) (rows, sealed in
 	}
 	defer text.Close()
 	lines := bufio.NewWriter(text)
-	if err := archive.WriteTable(table, func(yield func(*state.UsageRow) bool) {
+	if err := writeParquet(table, func(yield func(*state.UsageRow) bool) {
 		each := func(r *state.UsageRow) {
 			rows++
 			cost, _ := bulkhead.ParseMoney(r.Cost.String())

@@ -82,7 +82,7 @@ func (a *Archive) signStatement(
 		s.Lines = append(s.Lines, line)
 	}
 	s.Corrections = unbilledCorrections(a.cfg.Cluster.State().View(), tenant.ID, month, now.Location())
-	if s.Totals, err = s.totals(); err != nil {
+	if s.Totals, err = s.ComputeTotals(); err != nil {
 		return nil, err
 	}
 	text, err := json.MarshalIndent(&s, "", " ")
@@ -115,8 +115,8 @@ func unbilledCorrections(v *state.View, tenant bulkhead.TenantID, month string, 
 	return all
 }
 
-// totals sums the lines and corrections by currency. Unpriced lines have no currency and are skipped.
-func (s *Statement) totals() ([]Total, error) {
+// ComputeTotals sums the lines and corrections by currency. Unpriced lines have no currency and are skipped.
+func (s *Statement) ComputeTotals() ([]Total, error) {
 	all, err := s.lineItems()
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func VerifyStatement(signed []byte, key note.Verifier) (*Statement, error) {
 	if err := json.Unmarshal([]byte(n.Text), s); err != nil {
 		return nil, fmt.Errorf("read statement: %w", err)
 	}
-	sums, err := s.totals()
+	sums, err := s.ComputeTotals()
 	if err != nil {
 		return nil, err
 	}

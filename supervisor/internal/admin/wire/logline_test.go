@@ -1,4 +1,4 @@
-package admin
+package wire
 
 import (
 	"encoding/json"
@@ -63,7 +63,7 @@ func TestRequestLogAPIExposesEveryFieldOfTheStoredRecord(t *testing.T) {
 
 	var record receipt.Record
 	encode := func() string {
-		line, err := json.Marshal(toLogLine(&record))
+		line, err := json.Marshal(NewLogLine(&record))
 		if err != nil {
 			t.Fatal(err)
 		}
