@@ -43,6 +43,7 @@ var systemTests = []systemTest{
 	{"mutants", "check that the chaos tests detect deliberately broken builds (root)", runMutants},
 	{"soak", "run a long load and report the growth of memory and file descriptors", runSoak},
 	{"bench", "run all benchmarks", benchmarkCommand((*bench).runAll)},
+	{"bench-cpu", "measure the CPU time per request beside a bare reverse proxy", benchmarkCommand((*bench).measureCPUCost)},
 	{"bench-noisy", "measure a tenant's latency beside noisy neighbors", benchmarkCommand((*bench).measureNoisyNeighbors)},
 	{"bench-masking", "measure the cost of masking", benchmarkCommand((*bench).measurePersonalDataMasking)},
 	{"bench-cluster", "measure failover, forwarding and replication", benchmarkCommand((*bench).measureCluster)},
