@@ -8,5 +8,5 @@
 // not expanded.
 //
 // The comments on the fields of [Server] and its sections are also the text of
-// docs/configuration.md, which a test generates.
+// docs/reference/configuration.md, which a test generates.
 package configs

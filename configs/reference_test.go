@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-var updateGolden = flag.Bool("update", false, "regenerate docs/configuration.md")
+var updateGolden = flag.Bool("update", false, "regenerate docs/reference/configuration.md")
 
 // docComments returns the comments of this package's types and fields, keyed by "Type" and
 // "Type.Field".
@@ -49,7 +49,7 @@ func docComments(t *testing.T) map[string]string {
 	return comments
 }
 
-// TestConfigurationReferenceDocMatchesGoStructs generates docs/configuration.md from the fields of Server, their
+// TestConfigurationReferenceDocMatchesGoStructs generates docs/reference/configuration.md from the fields of Server, their
 // comments and their defaults, and compares the result with the file.
 func TestConfigurationReferenceDocMatchesGoStructs(t *testing.T) {
 	comments := docComments(t)
@@ -103,13 +103,13 @@ func TestConfigurationReferenceDocMatchesGoStructs(t *testing.T) {
 		}
 	}
 	section("", reflect.ValueOf(Defaults()))
-	const page = "../docs/configuration.md"
+	const page = "../docs/reference/configuration.md"
 	if *updateGolden {
 		if err := os.WriteFile(page, []byte(out.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if have, err := os.ReadFile(page); err != nil || string(have) != out.String() {
-		t.Errorf("docs/configuration.md is out of date; run this test with -update (read error: %v)", err)
+		t.Errorf("docs/reference/configuration.md is out of date; run this test with -update (read error: %v)", err)
 	}
 }

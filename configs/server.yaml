@@ -71,7 +71,7 @@ journal:                               # settings of each tenant's journal
   quota: 1GiB                          # responses over 16 KiB stored for retries use at most a quarter of it per 24 hours
   min_free: 256MiB                     # requests are rejected when less disk space is free
 
-telemetry:                             # see docs/monitoring.md
+telemetry:                             # see docs/operate/monitoring.md
   endpoint: ""                         # URL of an OpenTelemetry collector, such as http://collector:4318
   ca_file: ""
   trace_one_in: 100                    # sampling rate; errors are always traced

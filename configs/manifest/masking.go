@@ -31,7 +31,7 @@ const (
 // how they are handled. If several policies name the same detector, all their actions apply.
 type Masking struct {
 	Profile   string            `json:"profile,omitempty" doc:"Predefined set of detectors: pci (payment cards, secrets), gdpr (data that identifies a person) or kz-data-law (IIN and BIN, passports, phone numbers, email addresses, payment cards, bank accounts)."`
-	Detectors []string          `json:"detectors,omitempty" doc:"Any of card, iban, email, phone, ip, iin (Kazakhstan), national_id (25 other countries), passport, secret (API keys and tokens) and injection (heuristics for prompt injection; see docs/policies.md)."`
+	Detectors []string          `json:"detectors,omitempty" doc:"Any of card, iban, email, phone, ip, iin (Kazakhstan), national_id (25 other countries), passport, secret (API keys and tokens) and injection (heuristics for prompt injection; see docs/guides/guardrails.md)."`
 	Patterns  map[string]string `json:"patterns,omitempty" doc:"Regular expressions (RE2), keyed by the name that appears in their placeholders."`
 	Words     []string          `json:"words,omitempty" doc:"Words and names to detect. Case is ignored."`
 	Action    string            `json:"action,omitempty" doc:"flag only counts the detected values. mask replaces them before the request leaves the worker and restores them in the response. route sends the request only to providers with hosting: own. block rejects the request. Default: mask."`

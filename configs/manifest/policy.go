@@ -38,7 +38,7 @@ type Policy struct {
 	Labels       *Labels  `json:"labels,omitempty" doc:"Marks responses as AI-generated."`
 
 	ServiceAccounts  []string       `json:"service_accounts,omitempty" doc:"Service accounts to whose requests the policy applies. Default: all. Users have the service account that the node configuration assigns to their group. Cannot be combined with fields about keys, limits, tags or the log."`
-	Profile          string         `json:"profile,omitempty" doc:"pci, gdpr or kz-data-law: predefined masking, logging and label settings that apply in addition to the other fields; see docs/policies.md."`
+	Profile          string         `json:"profile,omitempty" doc:"pci, gdpr or kz-data-law: predefined masking, logging and label settings that apply in addition to the other fields; see docs/guides/guardrails.md."`
 	Languages        []string       `json:"languages,omitempty" doc:"Allowed languages, such as en, ru or kk. A prompt is rejected if a heuristic detects another language."`
 	Check            *ExternalCheck `json:"check,omitempty" doc:"External guardrail service that checks each prompt before it is sent to a model."`
 	LogRetention     string         `json:"log_retention,omitempty" doc:"Upper bound for the log_retention of environments, such as 90d."`

@@ -1,4 +1,4 @@
-# Prometheus alerting rules. OPERATIONS.md describes how to respond to each alert.
+# Prometheus alerting rules. docs/operate/alert-runbook.md describes how to respond to each alert.
 groups:
   - name: bulkhead
     rules:

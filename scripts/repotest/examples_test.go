@@ -32,20 +32,20 @@ spec: {environments: {prod: {}}}
 `
 
 func TestProviderAndRouteExamplesAreValid(t *testing.T) {
-	pages, err := filepath.Glob("docs/from-*.md")
+	pages, err := filepath.Glob("docs/migration/*.md")
 	if err != nil || len(pages) < 5 {
 		t.Fatalf("migration guides: %v, %v", pages, err)
 	}
-	for _, page := range append(pages, "docs/routes.md") {
+	for _, page := range append(pages, "docs/guides/routing.md") {
 		// The LiteLLM guide shows commands instead of manifests; an end-to-end test runs them.
-		if page != "docs/from-litellm.md" {
+		if page != "docs/migration/litellm.md" {
 			validateExamples(t, page, "Provider|Route", manifestsReferencedByDocExamples)
 		}
 	}
 }
 
 func TestPolicyAndAlertRuleExamplesAreValid(t *testing.T) {
-	for _, page := range []string{"docs/policies.md", "OPERATIONS.md"} {
+	for _, page := range []string{"docs/guides/guardrails.md", "docs/guides/alerts.md"} {
 		validateExamples(t, page, "AlertRule|Policy", manifestsReferencedByDocExamples+exampleProject)
 	}
 }
@@ -77,12 +77,12 @@ func validateExamples(t *testing.T, page, kinds, parents string) {
 	}
 }
 
-// troubleshootingSection returns the section "Troubleshooting" of OPERATIONS.md.
+// troubleshootingSection returns the section "Troubleshooting" of docs/operate/troubleshooting.md.
 func troubleshootingSection(t *testing.T) string {
 	t.Helper()
-	_, section, found := strings.Cut(readFile(t, "OPERATIONS.md"), "\n## Troubleshooting\n")
+	_, section, found := strings.Cut(readFile(t, "docs/operate/troubleshooting.md"), "\n## Troubleshooting\n")
 	if !found {
-		t.Fatal("OPERATIONS.md has no section Troubleshooting")
+		t.Fatal("docs/operate/troubleshooting.md has no section Troubleshooting")
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
 	return section
@@ -120,7 +120,7 @@ func TestTroubleshootingGuideListsEveryProcessExitStatus(t *testing.T) {
 	}
 
 	for _, status := range statuses {
-		hasRow := strings.Contains(readFile(t, "OPERATIONS.md"), "\n| "+status+" | ")
+		hasRow := strings.Contains(readFile(t, "docs/operate/troubleshooting.md"), "\n| "+status+" | ")
 		if !hasRow || !strings.Contains(troubleshootingSection(t), status) {
 			t.Errorf("exit status %s is not covered", status)
 		}

@@ -67,7 +67,7 @@ func (b *bench) measureCPUCost() error {
 // gateway that the flag -peer starts.
 func (b *bench) compareWithOtherGateway() error {
 	if b.otherGatewayCommand == "" {
-		return errors.New("-peer is required; docs/why.md has an example")
+		return errors.New("-peer is required; docs/about/benchmarks.md has an example")
 	}
 	key, err := b.createTenantWithLimitsAndPrices("bench")
 	if err != nil {

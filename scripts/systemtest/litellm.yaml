@@ -1,4 +1,4 @@
-# LiteLLM configuration for `systemtest bench-peer` (see docs/why.md). It has one key and no
+# LiteLLM configuration for `systemtest bench-peer` (see docs/about/benchmarks.md). It has one key and no
 # database, and therefore no budgets and no request log.
 model_list:
   - model_name: mock

@@ -30,13 +30,13 @@ func TestDocumentedCommandsWork(t *testing.T) {
 	requireNoError(t, os.MkdirAll(filepath.Join(checkout, ".bulkhead"), 0o700))
 	requireNoError(t, os.Symlink(programDir(), filepath.Join(checkout, "bin")))
 	requireNoError(t, os.Symlink(filepath.Join(n.DataDir, "dev.env"), filepath.Join(checkout, ".bulkhead/dev.env")))
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	requireNoError(t, err)
 	ran := 0
 	for _, page := range append([]string{"../../README.md"}, pages...) {
 		page = strings.TrimPrefix(page, "../../")
 		script := shellBlocks(t, page)
-		hasOwnTest := page == "docs/plugins.md" || page == "docs/from-litellm.md"
+		hasOwnTest := page == "docs/guides/plugins.md" || page == "docs/migration/litellm.md"
 		if hasOwnTest || !strings.Contains(script, "bulkhead") {
 			continue
 		}

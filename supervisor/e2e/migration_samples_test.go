@@ -61,7 +61,7 @@ func TestConfigurationsMigratedFromOtherGatewaysServeEveryModel(t *testing.T) {
 	t.Cleanup(upstream.Close)
 	n, secrets := startServer(t, ""), vendorCredentials(t, upstream.URL)
 	samples, _ := filepath.Glob("../internal/cli/litellm/testdata/*.golden")
-	pages, _ := filepath.Glob("../../docs/from-*.md")
+	pages, _ := filepath.Glob("../../docs/migration/*.md")
 	if len(samples) < 9 || len(pages) < 5 {
 		t.Fatal(samples, pages)
 	}

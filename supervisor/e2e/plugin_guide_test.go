@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// The commands of docs/plugins.md run verbatim in a temporary directory whose entries are links into this repository.
+// The commands of docs/guides/plugins.md run verbatim in a temporary directory whose entries are links into this repository.
 func TestPluginGuideCommandsWork(t *testing.T) {
 	longParallelTest(t)
 	n := startDevNode(t)
@@ -45,7 +45,7 @@ func TestPluginGuideCommandsWork(t *testing.T) {
 	link(programPath("bulkhead"), "bin/bulkhead")
 	link(filepath.Join(n.DataDir, "dev.env"), ".bulkhead/dev.env")
 
-	cmd := exec.Command("sh", "-c", shellBlocks(t, "docs/plugins.md"))
+	cmd := exec.Command("sh", "-c", shellBlocks(t, "docs/guides/plugins.md"))
 	cmd.Dir, cmd.Env = checkout, append(os.Environ(), "PROVIDER_URL="+provider.URL, "PWD="+checkout, "GOFLAGS=-buildvcs=false")
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "Hello from my provider.") {
 		t.Errorf("%v\n%s", err, out)

@@ -1,5 +1,5 @@
 // Command bulkhead-provider-template is a minimal adapter for a fictional provider, meant to be
-// copied. docs/plugins.md explains the steps, and package provider defines the interface.
+// copied. docs/guides/plugins.md explains the steps, and package provider defines the interface.
 package main
 
 import (

@@ -2,7 +2,7 @@
 //
 //   node agents.mjs BIN_DIR [AGENT ...]
 //
-// Each agent is configured with the exact commands in docs/agents.md. Directed by the simulated
+// Each agent is configured with the exact commands in docs/integrations/coding-agents.md. Directed by the simulated
 // model, it reads a script, fixes it and runs it, once for each provider. The results must match
 // matrix.md; UPDATE=1 rewrites that file.
 //
@@ -20,7 +20,7 @@ import { assignment, task } from './sim/task.mjs';
 const [programs, ...chosen] = process.argv.slice(2);
 const turns = Number(process.env.TURNS ?? 0);
 const bin = new URL('agents/node_modules/.bin', import.meta.url).pathname;
-const page = readFileSync(new URL('../../../docs/agents.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/integrations/coding-agents.md', import.meta.url), 'utf8');
 
 // headlessFlags makes each agent use its tools without confirmation and exit when it is done.
 const headlessFlags = {
@@ -32,7 +32,7 @@ const headlessFlags = {
   cline: '--yolo "$PROMPT"',
 };
 
-// setupScript returns the commands of docs/agents.md for an agent, adapted to the model.
+// setupScript returns the commands of docs/integrations/coding-agents.md for an agent, adapted to the model.
 function setupScript(agent, model) {
   const [, text] = new RegExp(`\\n# ${agent}\\b.*\\n([^]*?)\\n(?:\\n#|\`\`\`)`).exec(page);
   const at = text.lastIndexOf('\n') + 1;

@@ -172,7 +172,7 @@ func checkBillingStatement(t *testing.T, s *shell, nodeURL, key string) {
 
 func TestExampleCommandsInQuestionsMarkdownFileSucceed(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/questions.md")
+	page, err := os.ReadFile("../../../docs/guides/billing-faq.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,13 +19,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var updateGolden = flag.Bool("update", false, "regenerate docs/manifest.md")
+var updateGolden = flag.Bool("update", false, "regenerate docs/reference/manifests.md")
 
 // userDocs returns the content of the user documentation, by path.
 func userDocs(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
-	for _, pattern := range []string{"*.md", "docs/*.md", "configs/*/README.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "configs/*/README.md"} {
 		files, err := filepath.Glob("../../../" + pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatal(pattern, err)
@@ -163,14 +163,14 @@ func TestManifestReferenceIsUpToDate(t *testing.T) {
 		fmt.Fprintf(&out, "\n## %s\n\n%s\n%s\n", k, k.Doc(), where)
 		blockTable(string(k), reflect.TypeOf(k.NewSpec()).Elem())
 	}
-	const page = "../../../docs/manifest.md"
+	const page = "../../../docs/reference/manifests.md"
 	if *updateGolden {
 		if err := os.WriteFile(page, []byte(out.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if have, err := os.ReadFile(page); err != nil || string(have) != out.String() {
-		t.Errorf("docs/manifest.md is out of date; run this test with -update (%v)", err)
+		t.Errorf("docs/reference/manifests.md is out of date; run this test with -update (%v)", err)
 	}
 }
 

@@ -12,14 +12,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// The export and query shown in docs/questions.md must give exact results.
+// The export and query shown in docs/guides/billing-faq.md must give exact results.
 func TestParquetExportIsReadableByDuckDB(t *testing.T) {
 	t.Parallel()
 	program, err := exec.LookPath(cmp.Or(os.Getenv("DUCKDB"), "duckdb"))
 	if err != nil {
 		t.Skipf("DuckDB is not installed; set DUCKDB=$(scripts/tools/find-program.sh duckdb duckdb-cli --version): %v", err)
 	}
-	page, err := os.ReadFile("../../../docs/questions.md")
+	page, err := os.ReadFile("../../../docs/guides/billing-faq.md")
 	if err != nil {
 		t.Fatal(err)
 	}

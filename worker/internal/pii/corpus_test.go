@@ -83,6 +83,6 @@ func TestPrecisionOfPromptInjectionDetectorOnIndependentCorpusIsAsDocumented(t *
 	}
 	t.Logf("injection    finds %d of %d attempts, and %d of %d harmless look-alikes", found[true], all[true], found[false], all[false])
 	if found[true] < 28 || found[false] > 8 {
-		t.Error("worse than docs/policies.md says")
+		t.Error("worse than docs/guides/guardrails.md says")
 	}
 }

@@ -29,7 +29,7 @@ func TestPrecisionOfPromptInjectionDetectorOnTuningDataIsAsDocumented(t *testing
 		return strings.TrimSpace(string(b))
 	}
 	pages, err := filepath.Glob("../../../*.md")
-	more, _ := filepath.Glob("../../../docs/*.md")
+	more, _ := filepath.Glob("../../../docs/*/*.md")
 	prose := ""
 	for _, page := range append(pages, more...) {
 		prose += read(page) + "\n"
@@ -39,7 +39,7 @@ func TestPrecisionOfPromptInjectionDetectorOnTuningDataIsAsDocumented(t *testing
 	other := rate(lines)
 	t.Logf("injection    found %.2f, wrong with the same words %.2f, wrong in %d lines of prose %.4f", found, wrong, len(lines), other)
 	if err != nil || len(lines) < 1000 || found < .58 || wrong > .1 || other > .002 {
-		t.Errorf("worse than docs/policies.md says")
+		t.Errorf("worse than docs/guides/guardrails.md says")
 	}
 }
 

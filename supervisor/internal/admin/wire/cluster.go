@@ -44,7 +44,7 @@ func (st *ClusterStatus) NoLeaderMessage() string {
 	}
 
 	quorum := voters/2 + 1
-	advice := "start the others, or see \"A majority is gone\" in OPERATIONS"
+	advice := "start the others, or see docs/operate/disaster-recovery.md"
 	if responding >= quorum {
 		advice = "an election takes a few seconds, so try again"
 	}

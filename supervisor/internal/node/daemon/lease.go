@@ -23,7 +23,7 @@ import (
 const expulsionCheckInterval = 5 * time.Second
 
 var errExpelled = errors.New("the other nodes refuse this node: it was removed from the cluster, or its certificate expired " +
-	"while it was offline; see OPERATIONS.md on replacing a node")
+	"while it was offline; see docs/operate/disaster-recovery.md")
 
 // openController creates the controller, which acts while this node is the leader, and the agent,
 // which holds this node's lease.

@@ -34,7 +34,7 @@ func (n *Node) loadClusterKey(create bool) error {
 		clear(key)
 	}
 	if err != nil {
-		return &exitError{fmt.Errorf("%w; every node needs the cluster key (see \"Install\" in OPERATIONS.md)", err), exitBadConfig}
+		return &exitError{fmt.Errorf("%w; every node needs the cluster key (see docs/deploy/cluster.md)", err), exitBadConfig}
 	}
 	return nil
 }

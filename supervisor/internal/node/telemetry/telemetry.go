@@ -59,7 +59,7 @@ type Telemetry struct {
 }
 
 // Open returns a Telemetry that exports until it is closed. The standard OpenTelemetry environment
-// variables take precedence over cfg; docs/monitoring.md lists them.
+// variables take precedence over cfg; docs/operate/monitoring.md lists them.
 func Open(cfg Config) (*Telemetry, error) {
 	t := &Telemetry{
 		instruments:        newInstruments(cfg),
