@@ -33,7 +33,8 @@ type Provider struct {
 	ServerName   string            `json:"server_name,omitempty" doc:"Expected name in the provider's certificate. Default: the host of base_url."`
 	Timeout      string            `json:"timeout,omitempty" doc:"Maximum time without data from the provider. Default: 10m for non-streaming responses and 2m for streams."`
 	Options      map[string]string `json:"options,omitempty" doc:"Options of the adapter."`
-	Models       []string          `json:"models,omitempty" doc:"Models of the provider that clients can use without a route."`
+	Models       []string          `json:"models,omitempty" doc:"Models of the provider that clients can use without a route. Default: the models of the preset."`
+	RoutesOnly   bool              `json:"routes_only,omitempty" doc:"Do not offer the models of the preset. Clients then reach the provider only through routes, which still use the catalog's prices and context windows."`
 	Hosting      string            `json:"hosting,omitempty" doc:"Set to own if the service runs on your own infrastructure. Usage reports then count it as own, and the masking action route may send requests to it. Hosted models and the echo adapter always count as own. allow_private does not imply it."`
 }
 
@@ -48,6 +49,12 @@ const HostingOwn = "own"
 // usage rows, so changing it requires a new feature level.
 func (p *Provider) SelfHosted() bool {
 	return p.Hosting == HostingOwn || p.Adapter == "echo"
+}
+
+// OffersPresetModels reports whether clients can use the models of the provider's preset without a route.
+// The state machine calls it, so changing it requires a new feature level.
+func (p *Provider) OffersPresetModels() bool {
+	return p.Preset != "" && len(p.Models) == 0 && !p.RoutesOnly
 }
 
 // The values of Provider.Auth. The default, an empty string, stands for a plain API key.
@@ -92,6 +99,9 @@ func (p *Provider) check(c *objectChecker) {
 	}
 	if len(p.Models) > maxNameListLength {
 		c.addProblem("spec.models", fmt.Sprintf("more than %d models", maxNameListLength))
+	}
+	if p.RoutesOnly && len(p.Models) > 0 {
+		c.addProblem("spec.routes_only", "cannot be combined with models")
 	}
 	for i, m := range p.Models {
 		field := fmt.Sprintf("spec.models[%d]", i)

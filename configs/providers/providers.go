@@ -40,6 +40,37 @@ type Model struct {
 	Context      int64    `json:"context"`    // context window in tokens
 	MaxOutput    int64    `json:"max_output"` // maximum output tokens per response
 	Capabilities []string `json:"capabilities"`
+	// Prices are the list prices in USD. Their Provider is empty, and their Model is Name.
+	Prices []manifest.Price `json:"prices,omitempty"`
+}
+
+// FindModel returns the named model of a preset. The caller must not modify it.
+func FindModel(preset, model string) (Model, bool) {
+	for _, m := range presetsByName()[preset].Models {
+		if m.Name == model {
+			return m, true
+		}
+	}
+	return Model{}, false
+}
+
+// KnownModels returns all models of a preset. The caller must not modify them.
+func KnownModels(preset string) []Model { return presetsByName()[preset].Models }
+
+// CatalogDate returns the date of the catalog's prices, in the format 2006-01-02.
+func CatalogDate() string { return "2026-10-15" }
+
+// OfferedModels returns the models of p that clients can use without a route: those that p lists, or else
+// those of its preset. The caller must not modify the result.
+func OfferedModels(p *manifest.Provider) []string {
+	if !p.OffersPresetModels() {
+		return p.Models
+	}
+	var names []string
+	for _, m := range KnownModels(p.Preset) {
+		names = append(names, m.Name)
+	}
+	return names
 }
 
 //go:embed *.yaml

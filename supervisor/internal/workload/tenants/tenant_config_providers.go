@@ -31,7 +31,7 @@ func (b *configBuilder) routes() map[string]manifest.Route {
 			if visibleProviders[name].Tenant != owner {
 				continue
 			}
-			for _, model := range visibleProviders[name].Spec.(*manifest.Provider).Models {
+			for _, model := range providers.OfferedModels(visibleProviders[name].Spec.(*manifest.Provider)) {
 				routes[model] = manifest.Route{Targets: []manifest.Target{{Provider: name, Model: model}}}
 			}
 		}
