@@ -1,5 +1,7 @@
 # Source: https://docs.perplexity.ai
 title: Perplexity
+key_env: PERPLEXITY_API_KEY
+base_url_envs: [PERPLEXITY_BASE_URL, PERPLEXITY_API_BASE]
 adapter: openai
 base_url: https://api.perplexity.ai
 options: {responses: "off"}

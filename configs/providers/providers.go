@@ -27,6 +27,11 @@ type Preset struct {
 	BaseURL string            `json:"base_url"`          // may contain placeholders such as {name}; the Provider must then set base_url
 	Auth    string            `json:"auth,omitempty"`    // default for manifest.Provider.Auth
 	Options map[string]string `json:"options,omitempty"` // default adapter options
+	// KeyEnv is the environment variable in which the provider's SDKs expect the API key, or empty. Only `bulkhead dev`
+	// reads it by itself.
+	KeyEnv string `json:"key_env,omitempty"`
+	// BaseURLEnvs lists the environment variables with which SDKs send the key in KeyEnv to another endpoint.
+	BaseURLEnvs []string `json:"base_url_envs,omitempty"`
 	// Cancel says what the provider charges for a request whose client disconnects: "nothing", "generated"
 	// (the tokens so far) or "all". It is empty if that is unknown.
 	Cancel string  `json:"cancel,omitempty"`

@@ -34,13 +34,14 @@ func (a *app) applyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply -f FILE", Short: "Apply manifests atomically", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if len(files) == 0 {
-				return usageErrorf("%s: -f is required", cmd.CommandPath())
+			if err := requireFlags(cmd, "file"); err != nil {
+				return err
 			}
 			return a.apply(cmd.Context(), files, body, yes)
 		},
 	}
-	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML manifest, - for standard input, or a .csv table of teams; may be repeated")
+	c.Flags().StringArrayVarP(&files, "file", "f", nil,
+		"YAML manifest, - for standard input, or a .csv table of tenants; may be repeated (required)")
 	c.Flags().BoolVar(&body.Prune, "prune", false, "delete objects that are in none of the files, except plugins")
 	c.Flags().BoolVar(&body.DryRun, "dry-run", false, "print the plan without applying it")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation before deleting objects or revoking keys")

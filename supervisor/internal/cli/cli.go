@@ -141,7 +141,7 @@ func (a *app) rootCommand() *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return usageErrorf("%w (see %s --help)", err, cmd.CommandPath())
+		return commandErrorf(cmd, "%w", err)
 	})
 	f := root.PersistentFlags()
 	f.StringVar(&a.addr, "addr", "",
@@ -154,78 +154,9 @@ func (a *app) rootCommand() *cobra.Command {
 	f.VarP(&a.outputFlag, "output", "o",
 		"output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
 	f.BoolVar(&a.writeCSVBOM, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
-	root.AddCommand(
-		a.serverCommand(), a.devCommand(), a.doctorCommand(), a.versionCommand(), a.workerSpawnerCommand(),
-		a.applyCommand(), a.getCommand(), a.deleteCommand(), a.topCommand(), a.upgradeCommand(), a.manCommand(),
-		a.keyCommand(), a.tenantCommand(), a.usageCommand(), a.limitsCommand(), a.logsCommand(), a.pluginCommand(), a.clusterCommand(),
-		a.loginCommand(), a.logoutCommand(), a.whoamiCommand(), a.consoleCommand(), a.overviewCommand(),
-		a.logAccessGrantCommand(), a.auditCommand(), a.gpuCommand(), a.weightsCommand(),
-		a.importCommand(), a.providerCommand(), a.reconcileInvoicesCommand(), a.statementCommand(),
-		a.receiptCommand(), a.alertsCommand(), a.pricesCommand(),
-		a.systemInstructionsCommand(), a.explainManifestFieldsCommand(), a.schemaCommand(), a.contextCommand(),
-	)
 	root.SetOut(a.streams.Out) // The completion commands capture the writer when they are created.
-	root.InitDefaultCompletionCmd()
-	// Cobra's completion command exits with 0 for an unknown shell, so replace it with a parent command that reports
-	// a usage error.
-	if c, _, err := root.Find([]string{"completion"}); err == nil {
-		root.RemoveCommand(c)
-		root.AddCommand(newCommandGroup(c.Use, c.Short, c.Commands()...))
-	}
+	a.addCommands(root)
 	a.addCompletions(root)
 	addExamples(root)
 	return root
-}
-
-// newCommandGroup returns a command that only contains subcommands. Running it without one is a usage error.
-func newCommandGroup(use, short string, commands ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		var names []string
-		for _, c := range commands {
-			names = append(names, c.Name())
-		}
-		return usageErrorf("%s: a subcommand is required: %s", cmd.CommandPath(), strings.Join(names, ", "))
-	}}
-	c.AddCommand(commands...)
-	return c
-}
-
-// noArgs rejects positional arguments with a usage error that suggests the likely intent.
-func noArgs(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 && cmd.Flags().Lookup("tenant") != nil {
-		return usageErrorf("%s does not take the argument %q; did you mean --tenant %s?", cmd.CommandPath(), args[0], args[0])
-	}
-	if len(args) > 0 && cmd.Flags().Lookup("file") != nil {
-		return usageErrorf("%s does not take the argument %q; did you mean -f %s?", cmd.CommandPath(), args[0], args[0])
-	}
-	if len(args) > 0 {
-		cmd.SuggestionsMinimumDistance = 2
-		hint := fmt.Sprintf("see %s --help", cmd.CommandPath())
-		if like := cmd.SuggestionsFor(args[0]); len(like) > 0 {
-			hint = "did you mean " + strings.Join(like, " or ") + "?"
-		}
-		return usageErrorf("unknown command %q for %q (%s)", args[0], cmd.CommandPath(), hint)
-	}
-	return nil
-}
-
-// exactArgs requires one positional argument for each of the names.
-func exactArgs(names ...string) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) != len(names) {
-			return usageErrorf("%s: expected %s", cmd.CommandPath(), strings.Join(names, " "))
-		}
-		return nil
-	}
-}
-
-// requireFlags returns a usage error if any of the flags is empty. Cobra's own check for required flags
-// cannot be used, because its error would exit with ExitFailure.
-func requireFlags(cmd *cobra.Command, flags ...string) error {
-	for _, name := range flags {
-		if f := cmd.Flags().Lookup(name); f.Value.String() == "" {
-			return usageErrorf("%s: --%s is required", cmd.CommandPath(), name)
-		}
-	}
-	return nil
 }

@@ -72,7 +72,7 @@ func (s *shell) run(args ...string) (status int, out, errs string) {
 func (s *shell) mustRun(args ...string) string {
 	s.t.Helper()
 	status, out, errs := s.run(args...)
-	if status != cli.ExitOK || strings.TrimSuffix(errs, "bulkhead: there is nothing to show\n") != "" {
+	if status != cli.ExitOK || strings.TrimSuffix(errs, "bulkhead: no results\n") != "" {
 		s.t.Fatalf("bulkhead %s: exit %d\n%s", strings.Join(args, " "), status, errs)
 	}
 	return out
@@ -460,7 +460,7 @@ func TestInvalidCommandLinesExitWithUsageError(t *testing.T) {
 		`a subcommand is required: create, rotate, revoke`: {"key"},
 		`unknown command "burn"`:                           {"key", "burn"},
 		`expected ID`:                                      {"key", "revoke"},
-		`-f is required`:                                   {"apply"},
+		`--file is required`:                               {"apply"},
 		`expected NAME PATH`:                               {"plugin", "add", "x"},
 		`--limit: expected a positive number`:              {"logs", "--tenant", "acme", "--limit", "0"},
 		`invalid argument`:                                 {"logs", "--tenant", "acme", "--limit", "x"},

@@ -163,13 +163,7 @@ func nodeState(n wire.NodeStatus, noLeader bool) string {
 
 func (a *app) transferLeadershipCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NODE]", Short: "Transfer leadership to another node",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return usageErrorf("%s: expected at most one NODE", cmd.CommandPath())
-			}
-			return nil
-		},
+		Use: "transfer [NODE]", Short: "Transfer leadership to another node", Args: optionalArg("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			api, err := a.newClient()
 			if err != nil {

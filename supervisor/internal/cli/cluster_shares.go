@@ -48,8 +48,8 @@ func (a *app) keySharesSaveCommand() *cobra.Command {
 			"recover a tenant that is erased later: after an erasure, destroy the files that predate it.",
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if file == "" {
-				return usageErrorf("%s: -f is required", cmd.CommandPath())
+			if err := requireFlags(cmd, "recipient", "file"); err != nil {
+				return err
 			}
 			if _, err := shares.ParseRecipient(recipient); err != nil {
 				return usageErrorf("--recipient: %w", err)
@@ -67,8 +67,8 @@ func (a *app) keySharesSaveCommand() *cobra.Command {
 			return a.print(t, saved)
 		},
 	}
-	c.Flags().StringVar(&recipient, "recipient", "", "age public key to encrypt the file to")
-	c.Flags().StringVarP(&file, "file", "f", "", "file to write")
+	c.Flags().StringVar(&recipient, "recipient", "", "age public key to encrypt the file to (required)")
+	c.Flags().StringVarP(&file, "file", "f", "", "file to write (required)")
 	return c
 }
 
@@ -105,8 +105,8 @@ func (a *app) keySharesRestoreCommand() *cobra.Command {
 			"The file is decrypted locally and the shares are encrypted to the cluster's key before they are sent. Shares that\n" +
 			"were destroyed by an erasure are rejected.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if file == "" || identity == "" {
-				return usageErrorf("%s: -f FILE and --identity KEYFILE are required", cmd.CommandPath())
+			if err := requireFlags(cmd, "file", "identity"); err != nil {
+				return err
 			}
 			all, err := readKeyShareBackup(file, identity)
 			if err != nil {
@@ -120,8 +120,8 @@ func (a *app) keySharesRestoreCommand() *cobra.Command {
 			return a.restoreKeyShares(cmd.Context(), api, all)
 		},
 	}
-	c.Flags().StringVarP(&file, "file", "f", "", "file written by bulkhead cluster shares save")
-	c.Flags().StringVar(&identity, "identity", "", "file with the age private key")
+	c.Flags().StringVarP(&file, "file", "f", "", "file written by bulkhead cluster shares save (required)")
+	c.Flags().StringVar(&identity, "identity", "", "file with the age private key (required)")
 	return c
 }
 

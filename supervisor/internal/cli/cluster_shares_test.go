@@ -68,7 +68,7 @@ func TestTenantEncryptionKeySharesCanBeBackedUpAndRestored(t *testing.T) {
 	identity := s.tempFile("identity", "# created by the owner\n"+owner.String()+"\n")
 
 	s.mustFail(cli.ExitUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
-	s.mustFail(cli.ExitUsage, "-f is required", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
+	s.mustFail(cli.ExitUsage, "--file is required", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
 	s.mustFail(cli.ExitFailure, "give a reason", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
 	s.mustRun("cluster", "shares", "save", "--recipient", recipient, "-f", file, "--reason", "backup")
 	raw, err := os.ReadFile(file)

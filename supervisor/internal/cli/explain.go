@@ -14,12 +14,7 @@ import (
 func (a *app) explainManifestFieldsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "explain [KIND[.FIELD...]]", Short: "Describe a manifest kind or field, such as Route.targets",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return usageErrorf("%s: expected one KIND.FIELD", cmd.CommandPath())
-			}
-			return nil
-		},
+		Args: optionalArg("KIND.FIELD"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			var out strings.Builder
 			if len(args) == 0 {

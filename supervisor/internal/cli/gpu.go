@@ -77,8 +77,8 @@ func (a *app) gpuPlanCommand() *cobra.Command {
 		Use: "plan -f FILE", Short: "Show where the claims in a file would be placed and which slices would move, without applying",
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if len(files) == 0 {
-				return usageErrorf("%s: -f is required", cmd.CommandPath())
+			if err := requireFlags(cmd, "file"); err != nil {
+				return err
 			}
 			docs, err := a.readManifests(cmd.Context(), files)
 			if err != nil {
@@ -99,7 +99,7 @@ func (a *app) gpuPlanCommand() *cobra.Command {
 			return a.print(gpuPlacementPreviewTable(plan), plan)
 		},
 	}
-	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML manifest, or - for standard input; may be repeated")
+	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML manifest, or - for standard input; may be repeated (required)")
 	return c
 }
 

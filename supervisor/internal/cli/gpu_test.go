@@ -129,7 +129,7 @@ func TestGPUPlanCommandPreviewsPlacementWithoutChangingCluster(t *testing.T) {
 	if f.Cluster.State().Index() != before {
 		t.Error("the plan changed the state")
 	}
-	s.mustFail(cli.ExitUsage, "-f is required", "gpu", "plan")
+	s.mustFail(cli.ExitUsage, "--file is required", "gpu", "plan")
 	s.mustFail(cli.ExitFailure, "must include a SliceClaim", "gpu", "plan", "-f", s.tempFile("none.yaml", acmeManifest))
 	s.mustFail(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f",
 		s.tempFile("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))

@@ -27,7 +27,7 @@ func (a *app) logAccessGrantCreateCommand() *cobra.Command {
 		Use:   "create --tenant TENANT --to EMAIL --expires-in 2h --reason TEXT",
 		Short: "Give a user temporary access to the tenant's request log", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := requireFlags(cmd, "tenant", "to", "reason"); err != nil {
+			if err := requireFlags(cmd, "tenant", "to", "expires-in", "reason"); err != nil {
 				return err
 			}
 			if expires < time.Second || expires > maxLogAccessGrantLifetime {

@@ -25,13 +25,13 @@ func (a *app) importCommand() *cobra.Command {
 	var strict bool
 	c := &cobra.Command{
 		Use: "litellm [CONFIG]", Short: "Convert a LiteLLM proxy's configuration to manifests, without applying them",
-		Args: cobra.MaximumNArgs(1),
+		Args: optionalArg("CONFIG"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && url == "" {
-				return usageErrorf("%s: expected a config.yaml, --url, or both", cmd.CommandPath())
-			}
 			if err := requireFlags(cmd, "tenant", "owner"); err != nil {
 				return err
+			}
+			if len(args) == 0 && url == "" {
+				return commandErrorf(cmd, "expected a config.yaml, --url, or both")
 			}
 			var from litellm.Source
 			if len(args) > 0 {
@@ -47,8 +47,7 @@ func (a *app) importCommand() *cobra.Command {
 			if url != "" {
 				key := a.streams.Getenv(keyEnv)
 				if key == "" {
-					return usageErrorf("%s: set %s to the proxy's master key, or name another variable with --key-env",
-						cmd.CommandPath(), keyEnv)
+					return commandErrorf(cmd, "set %s to the proxy's master key, or name another variable with --key-env", keyEnv)
 				}
 				if err := a.fetchLiteLLM(cmd.Context(), url, key, &from); err != nil {
 					return err

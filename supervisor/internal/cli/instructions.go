@@ -22,11 +22,8 @@ func (a *app) systemInstructionsCommand() *cobra.Command {
 		Long: "Send each line of a file as a prompt with each of several API keys, and print the responses side by side.\n" +
 			"To try a new version of Instructions, apply it to the test environment, then pass a test key and a prod key.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := requireFlags(cmd, "prompts", "model"); err != nil {
+			if err := requireFlags(cmd, "prompts", "model", "key-file"); err != nil {
 				return err
-			}
-			if len(keys) == 0 {
-				return usageErrorf("%s: --key-file is required", cmd.CommandPath())
 			}
 			gateway, err := a.newInferenceClient(url)
 			if err != nil {

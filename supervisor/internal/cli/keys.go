@@ -109,7 +109,7 @@ func (a *app) keyRotateCommand() *cobra.Command {
 // secret is sent anywhere.
 func keyIDArg(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && strings.HasPrefix(args[0], apikey.Prefix) {
-		return usageErrorf("%s: that is a secret key; use its ID, which starts with key_ (see bulkhead key list)", cmd.CommandPath())
+		return commandErrorf(cmd, "that is a secret key; use its ID, which starts with key_ (see bulkhead key list)")
 	}
 	return exactArgs("ID")(cmd, args)
 }

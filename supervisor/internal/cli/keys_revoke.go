@@ -28,9 +28,9 @@ func (a *app) keyRevokeCommand() *cobra.Command {
 			many := selector.Owner != "" || selector.ServiceAccount != ""
 			switch {
 			case !many && len(args) != 1:
-				return usageErrorf("%s: expected ID, or --tenant with --owner or --service-account", cmd.CommandPath())
+				return commandErrorf(cmd, "expected ID, or --tenant with --owner or --service-account")
 			case many && len(args) > 0:
-				return usageErrorf("%s: an ID cannot be used together with --owner or --service-account", cmd.CommandPath())
+				return commandErrorf(cmd, "an ID cannot be used together with --owner or --service-account")
 			case many:
 				return nil
 			}

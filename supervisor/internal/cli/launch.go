@@ -33,8 +33,8 @@ func (o *launchCheckOptions) addFlags(c *cobra.Command) {
 // check sets the exit status instead of returning an error.
 func (a *app) runLaunchCheck(cmd *cobra.Command, o launchCheckOptions) error {
 	ctx := cmd.Context()
-	if len(o.teams) == 0 {
-		return usageErrorf("doctor --launch: --team TENANT/PROJECT is required")
+	if err := requireFlags(cmd, "team"); err != nil {
+		return err
 	}
 	teams, err := launchcheck.ParseTeams(o.teams)
 	if err != nil {

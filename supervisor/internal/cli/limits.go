@@ -66,8 +66,7 @@ func onlyAccessibleTenant(cmd *cobra.Command, api *client.Client) (string, error
 		return "", err
 	}
 	if len(list.Objects) != 1 {
-		return "", usageErrorf(
-			"%s: --tenant is required because you can access %d tenants", cmd.CommandPath(), len(list.Objects))
+		return "", commandErrorf(cmd, "--tenant is required because you can access %d tenants", len(list.Objects))
 	}
 	return list.Objects[0].Name, nil
 }

@@ -120,7 +120,7 @@ func tenantOfRequest(ctx context.Context, api *client.Client, idPrefix string) (
 func (a *app) printAllRequests(cmd *cobra.Command, api *client.Client, q wire.RequestsQuery) error {
 	for _, name := range []string{"project", "env", "key", "model", "outcome", "by", "follow", "content", "grep"} {
 		if cmd.Flags().Changed(name) {
-			return usageErrorf("%s: --%s requires --tenant", cmd.CommandPath(), name)
+			return commandErrorf(cmd, "--%s requires --tenant", name)
 		}
 	}
 	all, err := api.ListRequests(cmd.Context(), q)

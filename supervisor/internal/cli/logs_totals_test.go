@@ -40,7 +40,7 @@ func TestAllTenantLogsPrintOneJSONObjectPerLine(t *testing.T) {
 		t.Errorf("want two lines, an object each:\n%s", out)
 	}
 	s = shellWithStubLog(t, 1, func(int) any { return wire.Requests{} })
-	if _, _, errs := s.run("logs", "--failed"); !strings.Contains(errs, "nothing to show") {
+	if _, _, errs := s.run("logs", "--failed"); !strings.Contains(errs, "no results") {
 		t.Errorf("standard error for an empty table: %q", errs)
 	}
 }

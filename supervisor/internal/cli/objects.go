@@ -29,7 +29,7 @@ func (a *app) getCommand() *cobra.Command {
 		Use: "get KIND [NAME]", Short: "Show objects of a kind, or all objects, the table of teams, or orphaned keys and accounts",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return usageErrorf("%s: expected KIND [NAME]; KIND is all, teams, orphans, %s", cmd.CommandPath(), kindNames())
+				return commandErrorf(cmd, "expected KIND [NAME]; KIND is all, teams, orphans, %s", kindNames())
 			}
 			return nil
 		},

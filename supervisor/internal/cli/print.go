@@ -50,7 +50,7 @@ func (a *app) print(t output.Table, value any) error {
 		return err
 	}
 	if len(t.Rows) == 0 {
-		fmt.Fprintln(a.streams.Err, "bulkhead: there is nothing to show")
+		fmt.Fprintln(a.streams.Err, "bulkhead: no results")
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ func (a *app) serverCommand() *cobra.Command {
 			return a.daemonEntryPoints.Server(cmd.Context(), cfg)
 		},
 	}
-	c.Flags().StringVar(&path, "config", "", "configuration file of the node")
+	c.Flags().StringVar(&path, "config", "", "configuration file of the node (required)")
 	return c
 }
 

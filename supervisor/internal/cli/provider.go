@@ -16,7 +16,7 @@ import (
 
 func (a *app) providerCommand() *cobra.Command {
 	presets := &cobra.Command{
-		Use: "presets [NAME]", Short: "List the built-in provider presets, or show one in detail", Args: cobra.MaximumNArgs(1),
+		Use: "presets [NAME]", Short: "List the built-in provider presets, or show one in detail", Args: optionalArg("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			t, all := output.NewTable("name", "title", "adapter", "base_url", "models", "note"), providers.Presets()
 			if len(args) > 0 {

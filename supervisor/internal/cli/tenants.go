@@ -76,7 +76,7 @@ func (a *app) tenantResetLogCommand() *cobra.Command {
 		Use: "renew NAME --reason WHY [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log",
 		Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.requireAuditReason(cmd); err != nil {
+			if err := requireFlags(cmd, "reason"); err != nil {
 				return err
 			}
 			fmt.Fprintf(a.streams.Err,
@@ -103,7 +103,7 @@ func (a *app) tenantLegalHoldCommand() *cobra.Command {
 		Use:   "hold NAME --reason WHY [--release]",
 		Short: "Place a legal hold on a tenant, which prevents the destruction of its data", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.requireAuditReason(cmd); err != nil {
+			if err := requireFlags(cmd, "reason"); err != nil {
 				return err
 			}
 			api, err := a.newClient()
@@ -121,14 +121,6 @@ func (a *app) tenantLegalHoldCommand() *cobra.Command {
 	}
 	c.Flags().BoolVar(&release, "release", false, "release the hold")
 	return c
-}
-
-// requireAuditReason returns a usage error if --reason is empty.
-func (a *app) requireAuditReason(cmd *cobra.Command) error {
-	if a.auditReason == "" {
-		return usageErrorf("%s: --reason is required for the audit log", cmd.CommandPath())
-	}
-	return nil
 }
 
 func (a *app) tenantErasuresCommand() *cobra.Command {

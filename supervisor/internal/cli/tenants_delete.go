@@ -62,7 +62,7 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 		return err
 	}
 	if d.exportFile != "" && d.exportAgePublicKey == "" {
-		return usageErrorf("%s: --export requires --recipient, the key that the export is encrypted to", cmd.CommandPath())
+		return commandErrorf(cmd, "--export requires --recipient, the key that the export is encrypted to")
 	}
 	body, err := d.buildRequest()
 	if err != nil {
@@ -72,7 +72,7 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 		return err
 	}
 	if d.cancel {
-		if err := d.requireAuditReason(cmd); err != nil {
+		if err := requireFlags(cmd, "reason"); err != nil {
 			return err
 		}
 		return d.api.CancelErasure(cmd.Context(), d.tenantName)
@@ -84,7 +84,7 @@ func (d *tenantDeletion) run(cmd *cobra.Command) error {
 	if !d.mustRequestErasure(&status) {
 		return d.pollErasure(cmd.Context(), status)
 	}
-	if err := d.requireAuditReason(cmd); err != nil {
+	if err := requireFlags(cmd, "reason"); err != nil {
 		return err
 	}
 	if err := d.confirmErasure(cmd.Context(), &status, &body); err != nil {

@@ -12,15 +12,14 @@ import (
 )
 
 func (a *app) upgradeCommand() *cobra.Command {
-	var check bool
 	var path string
 	c := &cobra.Command{
 		Use: "upgrade --check", Short: "Check whether the nodes can be upgraded to this build, and in which order", Args: noArgs,
 		Long: "Check whether the nodes can be upgraded to this build, and in which order. Run it with the new binary before restarting\n" +
 			"each node. It only reads the cluster's status. The exit status is 1 if any result is stop.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !check {
-				return usageErrorf("upgrade: --check is required; install new versions with your package manager")
+			if err := requireFlags(cmd, "check"); err != nil {
+				return err
 			}
 			api, err := a.newClient()
 			if err != nil {
@@ -44,7 +43,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 			return a.print(t, t.Records())
 		},
 	}
-	c.Flags().BoolVar(&check, "check", false, "only check (required)")
+	c.Flags().Bool("check", false, "only check; new versions are installed with your package manager (required)")
 	c.Flags().StringVar(&path, "config", "", "node configuration file to validate with this build")
 	return c
 }

@@ -88,7 +88,7 @@ func TestMistypedCommandsAndArgumentsGetDidYouMeanSuggestions(t *testing.T) {
 	s, _ := startNode(t)
 	for args, want := range map[string]string{
 		"keys list": "did you mean key?", "key lst": "did you mean list?",
-		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean -f configs/acme.yaml?",
+		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean --file configs/acme.yaml?",
 		"explain Rout": "unknown kind", "explain Route.target": "its fields are targets, order",
 	} {
 		s.mustFail(cli.ExitUsage, want, strings.Fields(args)...)

@@ -70,7 +70,7 @@ func (p *usageFlags) configurePeriodComparisonCommand(c *cobra.Command, run func
 		given := p.from != "" || p.to != ""
 		switch {
 		case len(args) > 1, len(args) == 1 && given:
-			return usageErrorf("%s: expected one period (see --help)", cmd.CommandPath())
+			return commandErrorf(cmd, "expected one period (see --help)")
 		case len(args) == 1:
 			p.from, p.to = args[0], args[0]
 		case !given && !slices.Contains(p.groupBy, "month"):

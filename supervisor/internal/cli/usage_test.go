@@ -103,7 +103,7 @@ total    5.00                                      USD              2          2
 		!strings.Contains(out, ",40.333333333333,") || !strings.Contains(errs, "rows omitted: 1") {
 		t.Errorf("csv: exit %d\n%s%s", status, out, errs)
 	}
-	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "nothing to show") {
+	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "no results") {
 		t.Errorf("output without any usage:\n%s%s", out, errs)
 	}
 	s.mustFail(cli.ExitUsage, `PERIOD: "someday": expected today`, "usage", "someday")

@@ -66,8 +66,7 @@ func (a *app) weightsAddCommand() *cobra.Command {
 		Use: "add NAME PATH...", Short: "Upload and register a model's files or directory; files that already exist are skipped",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 || !manifest.ValidWeights(args[0]) {
-				return usageErrorf("%s: expected NAME PATH...; NAME consists of letters and digits, with . _ - in between",
-					cmd.CommandPath())
+				return commandErrorf(cmd, "expected NAME PATH...; NAME consists of letters and digits, with . _ - in between")
 			}
 			return requireFlags(cmd, "reason")
 		},
