@@ -53,10 +53,11 @@ func Check(objects []Object) []Problem {
 
 // referenceChecker collects the problems found while the references within a set of objects are checked.
 type referenceChecker struct {
-	knownRefs     map[Ref]bool    // objects that may be referred to; a provider's models count as Routes
-	providerNames map[string]bool // names of the providers and hosted models of all tenants and the platform
-	currency      string          // currency of the platform's default price book; empty if there is none
-	problems      []Problem
+	knownRefs      map[Ref]bool          // objects that may be referred to; a provider's models count as Routes
+	providerNames  map[string]bool       // names of the providers and hosted models of all tenants and the platform
+	currency       string                // the billing currency
+	firstPriceBook map[ownedModel]string // see indexPricedModels
+	problems       []Problem
 }
 
 func (c *referenceChecker) addProblem(ref Ref, field, reason string) {
@@ -67,13 +68,12 @@ func (c *referenceChecker) addProblem(ref Ref, field, reason string) {
 // platform's prices, and the models that clients can request without a Route because a provider lists
 // them.
 func (c *referenceChecker) buildIndex(objects []Object) {
+	c.currency = BillingCurrency(objects)
+	c.firstPriceBook = indexPricedModels(objects)
 	c.providerNames = map[string]bool{}
 	for _, o := range objects {
 		if o.Kind == KindProvider || o.Kind == KindModel {
 			c.providerNames[o.Name] = true
-		}
-		if b, ok := o.Spec.(*PriceBook); ok && o.Tenant == "" && o.Name == DefaultPriceBook {
-			c.currency = b.Currency
 		}
 		if p, ok := o.Spec.(*Provider); ok {
 			for _, m := range p.Models {

@@ -80,8 +80,8 @@ var kindTable = []struct {
 		"Without `tenant`, it is available to all tenants."},
 	{KindProject, TenantScope, 1, (*Project)(nil), "A product of a tenant, with its environments."},
 	{KindServiceAccount, ProjectScope, 1, (*ServiceAccount)(nil), "A bot, pipeline or integration. API keys belong to service accounts."},
-	{KindPriceBook, PlatformOrTenantScope, 1, (*PriceBook)(nil), "Prices of models. Only price books named `default` take effect: " +
-		"the platform's, and a tenant's for that tenant's own providers."},
+	{KindPriceBook, PlatformOrTenantScope, 1, (*PriceBook)(nil), "Prices of models, which override the catalog model by model. " +
+		"All price books take effect, and the one named `default` overrides the others. A tenant's cover only its own providers."},
 	{KindPolicy, PlatformOrTenantScope, 1, (*Policy)(nil), "Restricts the requests and keys of a tenant or, without `tenant`, " +
 		"of all tenants. A request must satisfy every policy that applies to it."},
 	{KindInstructions, ProjectScope, 1, (*Instructions)(nil), "A system prompt that is put before the messages of a project's requests. " +

@@ -121,7 +121,7 @@ spec: {currency: EUR, prices: [{provider: own, model: m, per: 1, input: 0, outpu
 		`Project ghost/p: metadata.tenant: tenant "ghost" does not exist`,
 		`Project ghost/p: spec.environments.prod.models[1]: no route "nope" belongs to tenant "ghost" or to the platform`,
 		`ServiceAccount acme/ghost/s: metadata.project: project "ghost" of tenant "acme" does not exist`,
-		`PriceBook acme/default: spec.currency: must be USD, as in the platform's price book`,
+		`PriceBook acme/default: spec.currency: must be USD, the billing currency, which the platform's price book "default" sets`,
 		`PriceBook acme/default: spec.prices[1].provider: provider "custom" is not the tenant's own`,
 	}
 	objects := decode(t, dangling)

@@ -27,6 +27,7 @@ type Model struct {
 	Context       int64  `json:"context,omitempty" doc:"Context window in tokens. Default: the engine's default."`
 	Idle          *Idle  `json:"idle,omitempty" doc:"When to stop a server that receives no requests. Default: never."`
 	MinReady      int    `json:"min_ready,omitempty" doc:"If 1, the server starts before the first request and is never stopped for being idle."`
+	Free          bool   `json:"free,omitempty" doc:"Requests cost 0 unless a price book has a price for the model, so that budgets do not reject it as unpriced. The time for which the slice is held is still recorded."`
 	ColdStartWait string `json:"cold_start_wait,omitempty" doc:"Maximum time that a request waits for the server to start before it fails with 503. Default: 2m."`
 }
 

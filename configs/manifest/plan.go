@@ -18,19 +18,30 @@ type Plan struct {
 	Updated   []Ref    `json:"updated"`
 	Unchanged []Ref    `json:"unchanged"`
 	Pruned    []Ref    `json:"pruned"`
-	Changes   []Change `json:"changes,omitempty"` // changed fields of the objects in Updated
+	Changes   []Change `json:"changes,omitempty"` // changed fields of the objects in Updated, and changed prices
 }
 
-// Change describes one changed field of an updated object.
+// Change describes one changed field of an updated object, or the changed prices of one model in a price book.
+// Prices and credentials are described as text instead of JSON.
 type Change struct {
 	Ref   Ref    `json:"ref"`
-	Field string `json:"field"`         // path within the manifest, such as "spec.limits.burst"
-	Old   string `json:"old,omitempty"` // previous value as JSON; empty if the field is added
-	New   string `json:"new,omitempty"` // new value as JSON; empty if the field is removed
+	Field string `json:"field"`          // path within the manifest, such as "spec.limits.burst"
+	Old   string `json:"old,omitempty"`  // previous value as JSON; empty if the field is added
+	New   string `json:"new,omitempty"`  // new value as JSON; empty if the field is removed
+	Note  string `json:"note,omitempty"` // consequence of the change, such as "falls back to the catalog"
 }
 
 // maxListedChangesPerObject is the maximum number of changes listed per object. A price book can have thousands.
 const maxListedChangesPerObject = 50
+
+// TruncateChanges limits the changes of one object to the number that a plan lists. The last element then counts the rest.
+func TruncateChanges(changes []Change) []Change {
+	more := len(changes) - maxListedChangesPerObject
+	if more <= 0 {
+		return changes
+	}
+	return append(changes[:maxListedChangesPerObject], Change{Ref: changes[0].Ref, Field: fmt.Sprintf("and %d more", more)})
+}
 
 // Empty reports whether applying would change nothing.
 func (p Plan) Empty() bool { return len(p.Created)+len(p.Updated)+len(p.Pruned) == 0 }
@@ -38,6 +49,9 @@ func (p Plan) Empty() bool { return len(p.Created)+len(p.Updated)+len(p.Pruned) 
 // Diff compares the desired objects with the current ones. With prune, current objects that are
 // not desired are listed for deletion. Plugins and weights are never pruned, because they are
 // registered by commands and not by manifests.
+//
+// The plan's Changes leave out the prices of price books, whose effect depends on other objects and on the
+// catalog. The admin API adds them, keyed by provider and model.
 func Diff(current, desired []Object, prune bool) Plan {
 	p := Plan{Created: []Ref{}, Updated: []Ref{}, Unchanged: []Ref{}, Pruned: []Ref{}}
 	have, want := indexByRef(current), map[Ref]bool{}
@@ -110,11 +124,19 @@ func diffObjects(before, after Object) []Change {
 		}
 		out = append(out, c)
 	}
-	diffJSON("spec", toJSONValue(before.Spec), toJSONValue(after.Spec), add)
-	if more := len(out) - maxListedChangesPerObject; more > 0 {
-		out = append(out[:maxListedChangesPerObject], Change{Ref: after.Ref, Field: fmt.Sprintf("and %d more", more)})
+	diffJSON("spec", toJSONValue(withoutPrices(before.Spec)), toJSONValue(withoutPrices(after.Spec)), add)
+	return TruncateChanges(out)
+}
+
+// withoutPrices returns spec, or a copy without prices if it is a price book.
+func withoutPrices(spec Spec) Spec {
+	book, ok := spec.(*PriceBook)
+	if !ok {
+		return spec
 	}
-	return out
+	stripped := *book
+	stripped.Prices = nil
+	return &stripped
 }
 
 // diffJSON calls add for each of the innermost fields in which two decoded JSON values differ.
@@ -195,6 +217,9 @@ func (p Plan) String() string {
 		fields[c.Ref] += "    " + c.Field
 		if c.Old != "" || c.New != "" {
 			fields[c.Ref] += ": " + cmp.Or(c.Old, "(none)") + " -> " + cmp.Or(c.New, "(none)")
+		}
+		if c.Note != "" {
+			fields[c.Ref] += "; " + c.Note
 		}
 		fields[c.Ref] += "\n"
 	}

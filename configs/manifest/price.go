@@ -29,11 +29,24 @@ type priceError struct{ usageClassName, reason string }
 
 // priceTextsByUsageClass returns the price of each usage class (input, output, cache read and so on) as the text in
 // the manifest, indexed by bulkhead.Class. Omitted prices are nil.
-func (p *Price) priceTextsByUsageClass() [bulkhead.NumClasses]*string {
-	return [...]*string{
-		&p.Input, p.CacheRead, p.CacheWrite, &p.Output, p.Reasoning,
-		p.CacheWriteHour, p.AudioInput, p.ImageInput, p.AudioOutput, p.ImageOutput,
-		p.Images, p.AudioSeconds, p.Characters, p.SearchUnits, p.WebSearches,
+func (p *Price) priceTextsByUsageClass() (texts [bulkhead.NumClasses]*string) {
+	for class, field := range p.optionalAmounts() {
+		if field != nil {
+			texts[class] = *field
+		}
+	}
+	texts[bulkhead.ClassInput] = &p.Input
+	texts[bulkhead.ClassOutput] = &p.Output
+	return texts
+}
+
+// optionalAmounts returns the address of the field that prices each usage class, indexed by bulkhead.Class. It is nil
+// for input and output, which are required.
+func (p *Price) optionalAmounts() [bulkhead.NumClasses]**string {
+	return [...]**string{
+		nil, &p.CacheRead, &p.CacheWrite, nil, &p.Reasoning,
+		&p.CacheWriteHour, &p.AudioInput, &p.ImageInput, &p.AudioOutput, &p.ImageOutput,
+		&p.Images, &p.AudioSeconds, &p.Characters, &p.SearchUnits, &p.WebSearches,
 	}
 }
 
@@ -79,4 +92,22 @@ func parsePricePerToken(s string, per int64) (price bulkhead.Money, problem stri
 		return 0, fmt.Sprintf("exceeds %s per token", maxPricePerToken)
 	}
 	return m / bulkhead.Money(per), ""
+}
+
+// SetAmount sets the decimal price of a usage class, which refers to Per tokens or to one other unit.
+func (p *Price) SetAmount(class bulkhead.Class, amount string) {
+	switch class {
+	case bulkhead.ClassInput:
+		p.Input = amount
+	case bulkhead.ClassOutput:
+		p.Output = amount
+	default:
+		*p.optionalAmounts()[class] = &amount
+	}
+}
+
+// PriceField returns the name by which plans and warnings refer to a model's prices in a price book, such as
+// "spec.prices[openai/gpt-5]". Unlike a list index, it does not change when other prices are added.
+func PriceField(provider, model string) string {
+	return "spec.prices[" + provider + "/" + model + "]"
 }

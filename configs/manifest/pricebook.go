@@ -11,17 +11,26 @@ import (
 
 const maxPricesPerPriceBook = 100_000
 
-// DefaultPriceBook is the name that a price book must have to take effect.
+// DefaultPriceBook is the name of the price book that overrides the other price books of its owner. The platform's
+// also determines the billing currency and holds the markups and shared costs.
 const DefaultPriceBook = "default"
 
-// PriceBook lists the prices of provider models. Only price books named "default" take effect. A
-// tenant's price book covers the tenant's own providers and takes precedence over the platform's.
+// The names by which receipts refer to prices that come from no price book. No price book can have them.
+const (
+	CatalogPriceBook = "catalog" // the list prices of a provider's preset
+	FreePriceBook    = "free"    // the price of 0 of a provider that is declared free
+)
+
+// DefaultCurrency is the billing currency while the platform has no price book.
+const DefaultCurrency = "USD"
+
+// PriceBook lists the prices of provider models. A tenant's price books cover only the tenant's own providers.
 type PriceBook struct {
-	Currency string  `json:"currency" doc:"ISO 4217 currency code."`
+	Currency string  `json:"currency" doc:"ISO 4217 currency code. The platform's price book default determines the billing currency, and prices in another currency do not apply."`
 	Prices   []Price `json:"prices" doc:"One entry for each provider model, or several with different conditions."`
 
-	Markups []Markup     `json:"markups,omitempty" doc:"Charges that statements add to the cost of usage. Allowed only in the platform's price book."`
-	Shared  []SharedCost `json:"shared,omitempty" doc:"Platform costs that are divided among the tenants; see bulkhead prices shared. Allowed only in the platform's price book."`
+	Markups []Markup     `json:"markups,omitempty" doc:"Charges that statements add to the cost of usage. Allowed only in the platform's price book default."`
+	Shared  []SharedCost `json:"shared,omitempty" doc:"Platform costs that are divided among the tenants; see bulkhead prices shared. Allowed only in the platform's price book default."`
 }
 
 // Markup is a charge that a monthly statement adds to the cost of a tenant's usage.
@@ -76,7 +85,40 @@ func (b *PriceBook) Summary() string {
 	return b.Currency + ", " + strconv.Itoa(len(b.Prices)) + " prices"
 }
 
+// PriceBooksByPrecedence returns the price books among objects, sorted so that the one named default comes first and
+// the others follow by name.
+func PriceBooksByPrecedence(objects []Object) []Object {
+	var defaults, others []Object
+	for _, object := range objects {
+		if _, ok := object.Spec.(*PriceBook); !ok {
+			continue
+		}
+		if object.Name == DefaultPriceBook {
+			defaults = append(defaults, object)
+		} else {
+			others = append(others, object)
+		}
+	}
+	Sort(others)
+	return append(defaults, others...)
+}
+
+// BillingCurrency returns the currency of all charges and budgets: that of the first platform price book among objects
+// in order of precedence, or DefaultCurrency if there is none. A tenant's price book has no influence on it, because
+// the tenant could otherwise switch off the catalog's prices for the platform's providers.
+func BillingCurrency(objects []Object) string {
+	for _, object := range PriceBooksByPrecedence(objects) {
+		if object.Tenant == "" {
+			return object.Spec.(*PriceBook).Currency
+		}
+	}
+	return DefaultCurrency
+}
+
 func (b *PriceBook) check(c *objectChecker) {
+	if c.ref.Name == CatalogPriceBook || c.ref.Name == FreePriceBook {
+		c.addProblem("metadata.name", fmt.Sprintf("%q is reserved for built-in prices; use another name", c.ref.Name))
+	}
 	if len(b.Currency) != 3 || strings.Trim(b.Currency, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 		c.addProblem("spec.currency", fmt.Sprintf("%.40q is not an ISO 4217 code such as USD", b.Currency))
 	}
@@ -100,8 +142,9 @@ func (b *PriceBook) check(c *objectChecker) {
 // checkSurcharges validates the charges that monthly statements add to the cost of usage: markups, and
 // platform costs that are divided among tenants.
 func (b *PriceBook) checkSurcharges(c *objectChecker) {
-	if c.ref.Tenant != "" && len(b.Markups)+len(b.Shared) > 0 {
-		c.addProblem("spec", "only the platform's price book can have markups and shared costs")
+	isPlatformDefault := c.ref.Tenant == "" && c.ref.Name == DefaultPriceBook
+	if !isPlatformDefault && len(b.Markups)+len(b.Shared) > 0 {
+		c.addProblem("spec", `only the platform's price book "default" can have markups and shared costs`)
 	}
 	for i, m := range b.Markups {
 		field := fmt.Sprintf("spec.markups[%d]", i)
@@ -126,11 +169,12 @@ func (b *PriceBook) checkSurcharges(c *objectChecker) {
 }
 
 func (b *PriceBook) checkReferences(c *referenceChecker, from Ref) {
+	b.checkConflicts(c, from)
 	if from.Tenant == "" {
 		return
 	}
-	if c.currency != "" && b.Currency != c.currency {
-		c.addProblem(from, "spec.currency", "must be "+c.currency+", as in the platform's price book")
+	if b.Currency != c.currency {
+		c.addProblem(from, "spec.currency", "must be "+c.currency+`, the billing currency, which the platform's price book "default" sets`)
 	}
 	for i, p := range b.Prices {
 		ownProvider := c.knownRefs[Ref{Kind: KindProvider, Tenant: from.Tenant, Name: p.Provider}]
@@ -140,4 +184,40 @@ func (b *PriceBook) checkReferences(c *referenceChecker, from Ref) {
 			c.addProblem(from, fmt.Sprintf("spec.prices[%d].provider", i), fmt.Sprintf("provider %q is not the tenant's own", p.Provider))
 		}
 	}
+}
+
+// checkConflicts reports the models that another price book of the same owner prices too. The price book named default
+// is exempt, because its purpose is to override the others.
+func (b *PriceBook) checkConflicts(c *referenceChecker, from Ref) {
+	if from.Name == DefaultPriceBook {
+		return
+	}
+	for i, p := range b.Prices {
+		first := c.firstPriceBook[ownedModel{from.Tenant, p.Provider, p.Model}]
+		if first != from.Name {
+			c.addProblem(from, fmt.Sprintf("spec.prices[%d]", i), fmt.Sprintf(
+				`%s/%s is already priced by price book %q; remove one of the prices, or override it in the price book "default"`,
+				p.Provider, p.Model, first))
+		}
+	}
+}
+
+// ownedModel identifies a model in the price books of a tenant, or of the platform if owner is empty.
+type ownedModel struct {
+	owner           bulkhead.TenantID
+	provider, model string
+}
+
+// indexPricedModels returns, for each model that a price book not named default prices, the name of the first such book.
+func indexPricedModels(objects []Object) map[ownedModel]string {
+	first := map[ownedModel]string{}
+	for _, object := range slices.Backward(PriceBooksByPrecedence(objects)) {
+		if object.Name == DefaultPriceBook {
+			continue
+		}
+		for _, p := range object.Spec.(*PriceBook).Prices {
+			first[ownedModel{object.Tenant, p.Provider, p.Model}] = object.Name
+		}
+	}
+	return first
 }

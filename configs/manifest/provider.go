@@ -35,6 +35,7 @@ type Provider struct {
 	Options      map[string]string `json:"options,omitempty" doc:"Options of the adapter."`
 	Models       []string          `json:"models,omitempty" doc:"Models of the provider that clients can use without a route. Default: the models of the preset."`
 	RoutesOnly   bool              `json:"routes_only,omitempty" doc:"Do not offer the models of the preset. Clients then reach the provider only through routes, which still use the catalog's prices and context windows."`
+	Free         bool              `json:"free,omitempty" doc:"Every model costs 0 unless a price book has a price for it, and the catalog's prices do not apply. Use it for a self-hosted server, so that budgets do not reject its models as unpriced."`
 	Hosting      string            `json:"hosting,omitempty" doc:"Set to own if the service runs on your own infrastructure. Usage reports then count it as own, and the masking action route may send requests to it. Hosted models and the echo adapter always count as own. allow_private does not imply it."`
 }
 

@@ -39,7 +39,6 @@ func (l *Limits) Values() map[string]int64 {
 //
 //   - a limit that has no effect, because the project or tenant has a lower one;
 //   - a prod environment without any limit;
-//   - a model without a price in a tenant with a budget, whose requests would be rejected;
 //   - a price for a provider that does not exist, or with an implausibly low output price.
 //
 // It examines only the objects for which selected returns true.
@@ -62,22 +61,14 @@ const maxInputToOutputPriceRatio = 20
 // linter holds an index of a set of objects and the warnings found so far.
 type linter struct {
 	limitsByTenantOrProject map[Ref]*Limits            // limits of tenants and projects
-	pricedModels            map[pricedModel]bool       // models that have a price in a default price book
 	providerNames           map[string]bool            // names of all providers and hosted models
 	hasProdLimit            map[bulkhead.TenantID]bool // by tenant ("" is the platform): a policy limits the prod environment
 	warnings                []Problem
 }
 
-// pricedModel identifies a model in the price book of a tenant, or of the platform if tenant is empty.
-type pricedModel struct {
-	tenant          bulkhead.TenantID
-	provider, model string
-}
-
 func newLinter(objects []Object) *linter {
 	l := &linter{
 		limitsByTenantOrProject: map[Ref]*Limits{},
-		pricedModels:            map[pricedModel]bool{},
 		providerNames:           map[string]bool{},
 		hasProdLimit:            map[bulkhead.TenantID]bool{},
 	}
@@ -89,13 +80,6 @@ func newLinter(objects []Object) *linter {
 			l.limitsByTenantOrProject[o.Ref] = s.Limits
 		case *Project:
 			l.limitsByTenantOrProject[o.Ref] = s.Limits
-		case *PriceBook:
-			if o.Name != DefaultPriceBook {
-				continue
-			}
-			for _, p := range s.Prices {
-				l.pricedModels[pricedModel{o.Tenant, p.Provider, p.Model}] = true
-			}
 		case *Policy:
 			if s.Applies("prod") && len(s.Limits.Values()) > 0 {
 				l.hasProdLimit[o.Tenant] = true
@@ -115,14 +99,6 @@ func (l *linter) lint(o Object) {
 	switch s := o.Spec.(type) {
 	case *PriceBook:
 		l.lintPrices(o.Ref, s.Prices)
-	case *Provider:
-		for _, model := range s.Models {
-			l.warnIfModelHasNoPrice(o.Ref, "spec.models", o.Name, model)
-		}
-	case *Route:
-		for _, t := range s.Targets {
-			l.warnIfModelHasNoPrice(o.Ref, "spec.targets", t.Provider, t.Model)
-		}
 	case *ServiceAccount:
 		project := Ref{Kind: KindProject, Tenant: o.Tenant, Name: o.Project}
 		l.warnIfLimitExceedsParentLimit(o.Ref, "spec.limits.", s.Limits, tenant, project)
@@ -142,10 +118,12 @@ func (l *linter) lint(o Object) {
 }
 
 func (l *linter) lintPrices(ref Ref, prices []Price) {
+	reportedProviders := map[string]bool{}
 	for i := range prices {
 		p := &prices[i]
-		field := fmt.Sprintf("spec.prices[%d]", i)
-		if !l.providerNames[p.Provider] {
+		field := PriceField(p.Provider, p.Model)
+		if !l.providerNames[p.Provider] && !reportedProviders[p.Provider] {
+			reportedProviders[p.Provider] = true
 			l.warn(ref, field, fmt.Sprintf("provider %q does not exist", p.Provider))
 		}
 
@@ -155,16 +133,6 @@ func (l *linter) lintPrices(ref Ref, prices []Price) {
 			l.warn(ref, field, fmt.Sprintf("output costs less than 1/%d of input; are both prices for the same number of tokens?",
 				maxInputToOutputPriceRatio))
 		}
-	}
-}
-
-// warnIfModelHasNoPrice warns if the model has no price although the tenant of ref has a budget.
-func (l *linter) warnIfModelHasNoPrice(ref Ref, field, provider, model string) {
-	limits := l.limitsByTenantOrProject[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Values()
-	hasBudget := limits["daily.cost"] > 0 || limits["monthly.cost"] > 0
-	hasPrice := l.pricedModels[pricedModel{ref.Tenant, provider, model}] || l.pricedModels[pricedModel{"", provider, model}]
-	if hasBudget && !hasPrice && model != "*" {
-		l.warn(ref, field, provider+"/"+model+" is rejected until it has a price, because the tenant has a budget")
 	}
 }
 

@@ -25,7 +25,6 @@ func TestValidButLikelyMistakenManifestSettingsCauseWarnings(t *testing.T) {
 	}
 	account := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: "fraud", Project: "scoring", Name: "bot"}, Spec: &manifest.ServiceAccount{Limits: all(7)}}
 	floor := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPolicy, Name: "floor"}, Spec: &manifest.Policy{Limits: all(1)}}
-	route := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindRoute, Tenant: "fraud", Name: "fast"}, Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "house", Model: "m"}}}}
 	house := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: "fraud", Name: "house"}, Spec: &manifest.Provider{Models: []string{"m"}}}
 	book := func(tenant bulkhead.TenantID) manifest.Object {
 		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: "default"}, Spec: &manifest.PriceBook{Prices: []manifest.Price{{Provider: "house", Model: "m"}}}}
@@ -43,15 +42,11 @@ func TestValidButLikelyMistakenManifestSettingsCauseWarnings(t *testing.T) {
 		"below":                       {[]manifest.Object{tenant(all(5)), project(all(4), manifest.Environment{Limits: all(3)})}, 0, ""},
 		"prod without a limit":        {[]manifest.Object{tenant(nil), project(nil, empty)}, 1, ""},
 		"prod under a policy":         {[]manifest.Object{tenant(nil), project(nil, empty), floor}, 0, ""},
-		"no price":                    {[]manifest.Object{tenant(all(5)), house, route, book("other")}, 2, "Route fraud/fast: spec.targets: house/m is rejected until it has a price, because the tenant has a budget"},
-		"no price, no limit":          {[]manifest.Object{tenant(nil), house, route}, 0, ""},
-		"its own price":               {[]manifest.Object{tenant(all(5)), house, route, book("fraud")}, 0, ""},
-		"the platform's price":        {[]manifest.Object{tenant(all(5)), house, route, book("")}, 0, ""},
-		"price of a missing provider": {[]manifest.Object{book("")}, 1, `PriceBook default: spec.prices[0]: provider "house" does not exist`},
+		"price of a missing provider": {[]manifest.Object{book("")}, 1, `PriceBook default: spec.prices[house/m]: provider "house" does not exist`},
 		"cheap output": {[]manifest.Object{house, {Ref: book("").Ref, Spec: &manifest.PriceBook{Prices: []manifest.Price{
 			{Provider: "house", Model: "m", Per: 1, Input: "21", Output: "1"}, {Provider: "house", Model: "n", Per: 1, Input: "20", Output: "1"},
 			{Provider: "house", Model: "vectors", Per: 1, Input: "21", Output: "0"},
-		}}}}, 1, "PriceBook default: spec.prices[0]: output costs less than 1/20 of input; are both prices for the same number of tokens?"},
+		}}}}, 1, "PriceBook default: spec.prices[house/m]: output costs less than 1/20 of input; are both prices for the same number of tokens?"},
 		"prod with its own limit": {[]manifest.Object{tenant(nil), project(nil, manifest.Environment{Limits: all(1)})}, 0, ""},
 	} {
 		got := manifest.Warnings(c.objects, func(manifest.Ref) bool { return true })

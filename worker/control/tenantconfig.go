@@ -21,6 +21,10 @@ type TenantConfig struct {
 	Policies     []Policy                    `json:"policies,omitempty"`     // the platform's and the tenant's policies, sorted
 	Instructions []Instructions              `json:"instructions,omitempty"` // sorted by project and name
 	LegalHold    bool                        `json:"legal_hold,omitempty"`   // if set, log retention deletes nothing
+
+	// UntrustedContext holds the names of the tenant's own routes that state a context window for a model that the
+	// platform prices. The tenant could understate it, so it must not be used to discard the provider's usage report.
+	UntrustedContext map[string]bool `json:"untrusted_context,omitempty"`
 }
 
 // Policy is a platform or tenant policy that applies to the tenant. A request must satisfy all of them.
@@ -100,20 +104,23 @@ type Provider struct {
 	Options    map[string]string `json:"options,omitempty"`
 }
 
-// Prices is the parsed form of the price book that applies to the tenant.
+// Prices holds the effective prices of the providers that the tenant can reach.
 type Prices struct {
-	Version  string  `json:"version"` // NAME@GENERATION, prefixed with TENANT/ for a tenant's own price book
-	Currency string  `json:"currency"`
+	Currency string  `json:"currency"` // the billing currency; empty if there is neither a price nor a platform price book
 	Entries  []Price `json:"entries"`
 }
+
+// AnyModel is the Model of a Price that applies to every model of its provider that has no valid price of its own.
+const AnyModel = ""
 
 // Price holds the rates of a provider's model for each usage class. From, Until, Above and Tier
 // restrict the requests that it applies to; see manifest.Price.
 type Price struct {
 	Provider string `json:"provider"`
 	Model    string `json:"model"`
-	// PriceBook has the format of Prices.Version. If the model has several prices, the suffix #N identifies
-	// this one as the Nth entry of the price book.
+	// PriceBook names the source of the price: NAME@GENERATION for a price book, prefixed with TENANT/ if it is a
+	// tenant's, or catalog@DATE, or free. If the source has several prices for the model, the suffix #N identifies
+	// this one as its Nth entry.
 	PriceBook      string         `json:"price_book,omitempty"`
 	From           int64          `json:"from,omitempty"`  // start of validity in Unix milliseconds
 	Until          int64          `json:"until,omitempty"` // end of validity in Unix milliseconds; 0 means no end

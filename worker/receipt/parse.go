@@ -12,7 +12,7 @@ import (
 )
 
 // MaxReceipt is the maximum size in bytes of the canonical encoding of a valid receipt.
-const MaxReceipt = 5410
+const MaxReceipt = 5552
 
 // ErrNotCanonical is returned for input that differs from the output of AppendJSON, for example in
 // member order, white space, unknown or repeated members, escapes or number formats.

@@ -49,8 +49,8 @@ type Receipt struct {
 	Unpriced   bool           `json:"unpriced,omitempty"`    // no price is known, so a Cost of 0 does not mean free
 	UpperBound bulkhead.Money `json:"upper_bound,omitempty"` // reserved cost, set only with Unknown
 	Currency   string         `json:"currency,omitempty"`
-	// PriceBook is NAME@GENERATION, prefixed with TENANT/ for a tenant's own price book. If the model
-	// has several prices, the suffix #N identifies the entry that was used.
+	// PriceBook is NAME@GENERATION, prefixed with TENANT/ for a tenant's own price book, or catalog@DATE, or free.
+	// If the model has several prices, the suffix #N identifies the entry that was used.
 	PriceBook string `json:"price_book,omitempty"`
 
 	LatencyMS int64 `json:"latency_ms"`         // time from arrival to the last byte of the response

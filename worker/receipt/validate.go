@@ -18,7 +18,7 @@ const (
 	maxCurrencyLen        = 16  // maximum length of a currency name
 	maxModelLen           = 128 // maximum length of a model name
 	maxTextLen            = 256 // maximum length of free text, such as a key owner, user or feature tag
-	maxPriceBookLen       = 84  // maximum length of a price book's name with its generation
+	maxPriceBookLen       = 155 // maximum length of TENANT/NAME@GENERATION#N
 	maxUsageIntervalIDLen = 200 // maximum length of the ID of a slice usage interval
 )
 

@@ -118,7 +118,6 @@ func (req *request) describeAttempt(t *target) accounting.Attempt {
 		Details:     req.logDetails,
 		Prices:      t.prices,
 		Currency:    req.configView.Config.Prices.Currency,
-		PriceBook:   req.configView.Config.Prices.Version,
 		Started:     req.arrival,
 		Idempotency: req.idempotencyClaim,
 	}
@@ -128,7 +127,7 @@ func (req *request) describeAttempt(t *target) accounting.Attempt {
 
 	if req.endpointSpec.Free {
 		attempt.Prices = control.PriceSchedule{{}} // a price of zero, as opposed to no price
-	} else if len(t.prices) > 0 && t.prices[0].PriceBook != "" {
+	} else if len(t.prices) > 0 {
 		attempt.PriceBook, _, _ = strings.Cut(t.prices[0].PriceBook, "#")
 	}
 	return attempt

@@ -35,7 +35,8 @@ func (d *dispatcher) meterUsage(t *target, reported *bulkhead.Usage, suspect boo
 	usage := &meteredUsage{estimated: reported == nil, implausible: suspect}
 	if reported != nil {
 		usage.counts = *reported
-		if !summary.HasHostedTools { // hosted tools add up the prompts of many turns, so any count is possible
+		// Hosted tools add up the prompts of many turns, so any count is possible.
+		if !summary.HasHostedTools && !req.configView.Config.UntrustedContext[req.route.Name] {
 			usage.dropImplausible(t.spec.Context * summary.Outputs())
 		}
 		d.applyUsageReport(t, &usage.counts)

@@ -143,7 +143,10 @@ func (v *View) Provider(name string) *control.Provider { return v.providers[name
 
 // PriceSchedule returns the prices of a provider's model for a request that arrived at the given time.
 func (v *View) PriceSchedule(provider, model string, arrival time.Time) control.PriceSchedule {
-	return v.prices[modelID{provider, model}].At(arrival)
+	if schedule := v.prices[modelID{provider, model}].At(arrival); len(schedule) > 0 {
+		return schedule
+	}
+	return v.prices[modelID{provider, control.AnyModel}].At(arrival)
 }
 
 // Day returns the date of t in the tenant's time zone, in the format 2006-01-02.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
-	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/pricing"
 )
 
 // CostDriver is one cause of the cost difference between two periods.
@@ -213,31 +213,20 @@ func costByUsageKind(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat)
 	return out
 }
 
-// currentRates returns a function that looks up the current base rates of a row's model, first in
-// the tenant's price book and then in the platform's. For an unpriced model, all rates are equal.
+// currentRates returns a function that looks up the current standard rates of a row's model. For an unpriced model,
+// all rates are equal.
 func currentRates(v *state.View) func(*Row) *bulkhead.Rates {
 	uniform := new(bulkhead.Rates)
 	for c := range uniform {
 		uniform[c] = 1
 	}
 
-	known := map[string]*bulkhead.Rates{}
-	for _, tenant := range append(v.Tenants(), "") { // The empty tenant stands for the platform.
-		o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook})
-		book, ok := o.Spec.(*manifest.PriceBook)
-		if !ok {
-			continue
-		}
-		for i := range book.Prices {
-			price := &book.Prices[i]
-			isBasePrice := price.Tier == "" && price.Above == 0
-			if rates, err := price.Rates(); err == nil && isBasePrice {
-				known[string(tenant)+"/"+price.Provider+"/"+price.Model] = &rates
-			}
-		}
-	}
+	resolver := pricing.NewResolver(v)
 	return func(r *Row) *bulkhead.Rates {
-		model := "/" + r.Values[2] + "/" + r.Values[3]
-		return cmp.Or(known[r.Values[0]+model], known[model], uniform)
+		provider := resolver.FindProvider(bulkhead.TenantID(r.Values[0]), r.Values[2])
+		if price := resolver.Prices(provider).Standard(r.Values[3], v.Time()); price != nil {
+			return &price.Rates
+		}
+		return uniform
 	}
 }

@@ -105,7 +105,7 @@ func toPico(t *testing.T, amount bulkhead.Total) *big.Int {
 	return r.Num()
 }
 
-func TestTenantPricesTakePrecedenceOverPlatformPrices(t *testing.T) {
+func TestCostChangesAreExplainedWithThePricesOfEachTenantsProvider(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	book := func(tenant bulkhead.TenantID, input string) manifest.Object {
 		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook},

@@ -38,8 +38,9 @@ kind: Route
 metadata: {name: echo}
 spec: {targets: [{provider: echo, model: echo}]}
 ---
+# The price book "default" is left to the user, so that applying one does not remove this price.
 kind: PriceBook
-metadata: {name: default}
+metadata: {name: echo}
 spec:
   currency: USD
   prices:

@@ -164,3 +164,6 @@ func decodeWorkerStatus(raw []byte) (targets []control.TargetStatus, limitUsedRa
 func truncateText(text string, maxBytes int) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxBytes)], "")
 }
+
+// providerModel identifies a model of a provider.
+type providerModel struct{ provider, model string }

@@ -11,6 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/pricing"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/egress"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
@@ -40,7 +41,13 @@ func BuildTenantConfig(
 		return control.TenantConfig{}, nil, nil, fmt.Errorf("configuration of %s: %w", id, ErrNoTenant)
 	}
 
-	b := configBuilder{view: view, tenant: id, openCredential: open, egressAllowlist: map[string]egress.Target{}}
+	b := configBuilder{
+		view:            view,
+		tenant:          id,
+		openCredential:  open,
+		pricing:         pricing.NewResolver(view),
+		egressAllowlist: map[string]egress.Target{},
+	}
 	config = control.TenantConfig{
 		Rev:          tenant.Rev,
 		Tenant:       tenant.Spec,
@@ -52,10 +59,10 @@ func BuildTenantConfig(
 	}
 	config.Keys = b.keys(config.Projects, config.Policies)
 	config.Providers = b.routedProviders(config.Routes)
-	config.Prices = b.prices(config.Providers)
 	checkProviders := b.guardrailProviders(config.Policies)
+	config.Prices = b.prices(config.Providers, checkProviders, config.Policies)
 	config.Providers = append(config.Providers, checkProviders...)
-	config.Prices.Entries = append(config.Prices.Entries, b.guardrailPrices(config.Policies, checkProviders)...)
+	config.UntrustedContext = b.routesWithUntrustedContext()
 	_, config.LegalHold = view.LegalHold(id)
 	return config, b.egressAllowlist, errors.Join(b.problems...), nil
 }
@@ -65,9 +72,10 @@ type configBuilder struct {
 	view           *state.View
 	tenant         bulkhead.TenantID
 	openCredential OpenCredential
+	pricing        *pricing.Resolver
 
 	egressAllowlist map[string]egress.Target // the egress allowlist so far
-	problems        []error                  // reasons why providers or prices were left out
+	problems        []error                  // reasons why providers were left out
 }
 
 func (b *configBuilder) addProblem(format string, args ...any) {

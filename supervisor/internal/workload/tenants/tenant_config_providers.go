@@ -4,19 +4,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/egress"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
-
-// providerModel identifies a model of a provider.
-type providerModel struct{ provider, model string }
 
 // routes returns the routes by the model names that clients may use. A model that providers list without
 // an explicit route goes to the first such provider by name, preferring the tenant's own providers.
@@ -197,87 +192,4 @@ func hostedModelProvider(model manifest.Object) control.Provider {
 		ColdStart:  model.Spec.(*manifest.Model).ColdStart(),
 		Options:    map[string]string{"responses": "off"},
 	}
-}
-
-// prices returns the prices of the given providers' models. The tenant's price book takes precedence over
-// the platform's; see priceListAppliesToProvider. A price that does not parse is left out, so that its model counts
-// as unpriced and never as free.
-func (b *configBuilder) prices(routed []control.Provider) control.Prices {
-	var prices control.Prices
-	pricedBy := map[providerModel]bulkhead.TenantID{} // owner of the price book that prices each model
-	for _, owner := range []bulkhead.TenantID{b.tenant, platformTenantID} {
-		object, meta, ok := b.view.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: owner, Name: manifest.DefaultPriceBook})
-		if !ok {
-			continue
-		}
-		priceBook := object.Spec.(*manifest.PriceBook)
-		prices.Version = state.PriceBookLabel(object.Ref, meta.Generation)
-		prices.Currency = priceBook.Currency
-		linesPerModel := map[providerModel]int{}
-		for _, price := range priceBook.Prices {
-			linesPerModel[providerModel{price.Provider, price.Model}]++
-		}
-
-		for i, price := range priceBook.Prices {
-			model := providerModel{price.Provider, price.Model}
-			previousOwner, priced := pricedBy[model]
-			overridden := priced && previousOwner != owner
-			if overridden || !b.priceListAppliesToProvider(owner, price.Provider, routed) {
-				continue
-			}
-			pricedBy[model] = owner
-
-			entry, err := control.NewPrice(&price)
-			if err != nil {
-				b.addProblem("price book %s: %w", object.Ref, err)
-				continue
-			}
-			entry.PriceBook = prices.Version
-			if linesPerModel[model] > 1 {
-				// Append the entry's position, so that a usage receipt identifies the exact price.
-				entry.PriceBook += "#" + strconv.Itoa(i+1)
-			}
-			prices.Entries = append(prices.Entries, entry)
-		}
-	}
-	return prices
-}
-
-// priceListAppliesToProvider reports whether the price book of owner applies to the named provider among routed. A
-// price book covers its owner's providers. The platform's also covers a tenant's provider, unless the
-// platform has a provider of the same name, for which its prices are meant.
-func (b *configBuilder) priceListAppliesToProvider(owner bulkhead.TenantID, name string, routed []control.Provider) bool {
-	index := slices.IndexFunc(routed, func(provider control.Provider) bool { return provider.Name == name })
-	if index < 0 {
-		return false
-	}
-	if routed[index].Tenant == owner {
-		return true
-	}
-	_, _, platformHasProvider := b.view.Object(manifest.Ref{Kind: manifest.KindProvider, Name: name})
-	return owner == platformTenantID && !platformHasProvider
-}
-
-// guardrailPrices returns the prices of the external guardrail services that the policies call, under the
-// names that their providers have in guardrailProviders. A platform provider is priced only by the platform's
-// price book, even if the tenant has a provider of the same name.
-func (b *configBuilder) guardrailPrices(policies []control.Policy, checkProviders []control.Provider) []control.Price {
-	var prices []control.Price
-	for _, policy := range policies {
-		if policy.Spec.Check == nil {
-			continue
-		}
-		i := slices.IndexFunc(checkProviders, func(p control.Provider) bool { return p.Name == policy.CheckProviderName() })
-		if i < 0 {
-			continue
-		}
-		original := control.Provider{Name: policy.Spec.Check.Provider, Tenant: checkProviders[i].Tenant}
-		for _, price := range b.prices([]control.Provider{original}).Entries {
-			if price.Model == policy.Spec.Check.ModelName() {
-				price.Provider = checkProviders[i].Name
-				prices = append(prices, price)
-			}
-		}
-	}
-	return prices
 }

@@ -159,7 +159,7 @@ func TestTenantsCustomPricesApplyOnlyToItsOwnProviders(t *testing.T) {
 			Ref:  ref(manifest.KindRoute, "acme", "fast"),
 			Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "own", Model: "m"}, {Provider: "all", Model: "m"}}},
 		},
-		book("", "3", "own", "all"), book("acme", "1", "own"),
+		book("", "3", "all"), book("acme", "1", "own"),
 	)
 	p, _, problems, err := BuildTenantConfig(n.cluster.State().View(), "acme", n.box.OpenCredential)
 	if err != nil || problems != nil {
@@ -173,10 +173,10 @@ func TestTenantsCustomPricesApplyOnlyToItsOwnProviders(t *testing.T) {
 	if e := last["own"]; e.PriceBook != "acme/default@1" || e.Rates[bulkhead.ClassInput] != unit {
 		t.Errorf("own: %+v", e)
 	}
-	if e := last["all"]; e.PriceBook != "default@1" || e.Rates[bulkhead.ClassInput] != 3*unit || p.Prices.Version != "default@1" {
-		t.Errorf("the platform's: %+v of %s", e, p.Prices.Version)
+	if e := last["all"]; e.PriceBook != "default@1" || e.Rates[bulkhead.ClassInput] != 3*unit {
+		t.Errorf("the platform's: %+v", e)
 	}
-	n.apply(manifest.Object{Ref: ref(manifest.KindProvider, "", "own"), Spec: &manifest.Provider{Adapter: "echo"}})
+	n.apply(manifest.Object{Ref: ref(manifest.KindProvider, "", "own"), Spec: &manifest.Provider{Adapter: "echo"}}, book("", "3", "own", "all"))
 	n.propose(&command.Apply{Delete: []manifest.Ref{ref(manifest.KindPriceBook, "acme", manifest.DefaultPriceBook)}})
 	if p := n.tenantConfig(); len(p.Prices.Entries) != 1 || p.Prices.Entries[0].Provider != "all" {
 		t.Errorf("the team's provider has the price of the platform's with the same name: %+v", p.Prices.Entries)
@@ -286,7 +286,7 @@ func TestProviderCredentialIsDecryptedOnlyForItsOwnTenant(t *testing.T) {
 	if got := p.Providers[0].Timeout; got != 0 { // the worker chooses the timeout for each request
 		t.Errorf("a provider without a timeout has %v", got)
 	}
-	if p.Prices.Version != "default@1" || len(p.Prices.Entries) != 1 || p.Prices.Entries[0].Rates[bulkhead.ClassInput] != 250000 || p.Prices.Entries[0].Rates[bulkhead.ClassOutput] != 2000000 {
+	if p.Prices.Currency != "USD" || len(p.Prices.Entries) != 1 || p.Prices.Entries[0].Rates[bulkhead.ClassInput] != 250000 || p.Prices.Entries[0].Rates[bulkhead.ClassOutput] != 2000000 {
 		t.Fatalf("prices %+v", p.Prices)
 	}
 	if _, _, _, err := BuildTenantConfig(n.cluster.State().View(), "nobody", n.box.OpenCredential); !errors.Is(err, ErrNoTenant) {

@@ -49,9 +49,9 @@ func TenantConfig(limits *manifest.Limits) *control.TenantConfig {
 			"solo":     {Targets: []manifest.Target{{Provider: "main", Model: "tiny"}}},
 			"unpriced": {Targets: []manifest.Target{{Provider: "main", Model: "unknown"}}},
 		},
-		Prices: control.Prices{Version: "default@1", Currency: "USD", Entries: []control.Price{
-			{Provider: "main", Model: "tiny", Rates: bulkhead.Rates{pico, pico, pico, 2 * pico, 2 * pico}},
-			{Provider: "spare", Model: "tiny", Rates: bulkhead.Rates{2 * pico, pico, pico, 4 * pico, 4 * pico}},
+		Prices: control.Prices{Currency: "USD", Entries: []control.Price{
+			{Provider: "main", Model: "tiny", PriceBook: "default@1", Rates: bulkhead.Rates{pico, pico, pico, 2 * pico, 2 * pico}},
+			{Provider: "spare", Model: "tiny", PriceBook: "default@1", Rates: bulkhead.Rates{2 * pico, pico, pico, 4 * pico, 4 * pico}},
 		}},
 	}
 }
