@@ -1,294 +1,65 @@
 package bulkhead
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
 
-//go:generate go test -run TestGeneratedErrorCodeConstantsMatchErrorCodeTable -update .
+//go:generate go test -run TestGenerated -update .
 
-// Code is a machine-readable error code in snake_case. The meaning of a code never changes.
+// Code is a machine-readable error code in snake_case. The meaning of a code never changes. After adding a row to
+// inferenceCodes or adminCodes, run "go generate ." to update the constants in codes_gen.go and the reference pages.
 type Code string
 
 // CodeSpec describes an error code.
 type CodeSpec struct {
 	Code
 	Kind    Kind   // determines the HTTP status and whether clients retry
-	Message string // default message; an Error may carry a more specific one
+	Meaning string // one sentence that says what failed
+	Remedy  string // what to do about it, in full sentences
 }
 
-// codes is the read-only table of all error codes, sorted by code. After adding a row, run
-// "go generate ." to update the constants in codes_gen.go.
-var codes = [...]CodeSpec{
-	{"adapter_failed", Upstream, "The adapter of the provider failed."},
-	{"alert_not_found", NotFound, "There is no such alert."},
-	{"ambiguous_credentials", InvalidRequest, "The request carries more than one credential."},
-	{"ambiguous_key", InvalidRequest, "A key in the request body is an alternative spelling of a known parameter."},
-	{"ambiguous_request", InvalidRequest, "The request can be read in more than one way."},
-	{"audit_unavailable", Unavailable, "This node's replica of the audit log is not up to date."},
-	{"auth_rate_limited", RateLimited, "Too many requests with an invalid API key came from this address."},
-	{"behind_ledger", Unavailable, "The tenant's journal ends before the last receipt that the ledger has committed."},
-	{"body_incomplete", InvalidRequest, "The request body ended early."},
-	{"body_memory_exhausted", RateLimited, "Too many large requests are being served; try again."},
-	{"body_too_slow", RequestTimeout, "The request body did not arrive in time."},
-	{"build_too_old", Conflict, "The build is older than the cluster's feature level."},
-	{"burst_exceeded", RateLimited, "The burst limit is exceeded."},
-	{"certificate_not_found", NotFound, "There is no erasure certificate, because the tenant has not been erased."},
-	{"check_unavailable", Unavailable, "The external guardrail service returned no verdict. Try again."},
-	{"client_disconnected", RequestTimeout, "The client disconnected."},
-	{"cluster_exists", Conflict, "This node is in a cluster already."},
-	{"cluster_full", Conflict, "A cluster has at most 7 nodes."},
-	{"cluster_key_differs", Conflict, "The nodes have different or invalid cluster keys."},
-	{"cluster_port_closed", Conflict, "Other nodes cannot reach this node. Set cluster.advertise in its configuration and restart it."},
-	{"cluster_unavailable", Unavailable, "The cluster cannot accept changes now. Try again."},
-	{"command_id_reused", Conflict, "This ID was used for a different command."},
-	{"command_too_large", TooLarge, "The change is too large; split it."},
-	{"commit_unavailable", Unavailable, "The record of this request could not be confirmed in time. Its usage has been recorded."},
-	{"concurrency_exceeded", RateLimited, "The concurrency limit is exceeded."},
-	{"content_blocked", PermissionDenied, "A policy blocks the content of the request or the response."},
-	{"content_filter", InvalidRequest, "The provider's content filter refused the request."},
-	{"context_length_exceeded", InvalidRequest,
-		"Prompt is too long: it exceeds the context window of this model. Please reduce the length of the " +
-			"messages."},
-	{"correction_exists", Conflict, "This evidence has already been used to correct this model's usage on this day."},
-	{"daily_cost_exceeded", QuotaExhausted, "The daily budget is exceeded."},
-	{"daily_requests_exceeded", QuotaExhausted, "The daily request limit is exceeded."},
-	{"daily_tokens_exceeded", QuotaExhausted, "The daily token limit is exceeded."},
-	{"disk_id_in_use", Conflict, "The disk belongs to another node."},
-	{"disk_rolled_back", Conflict, "The node's disk was rolled back to an earlier state."},
-	{"draining", Unavailable, "The gateway is restarting this tenant's worker."},
-	{"duplicate_key", InvalidRequest, "A JSON object contains the same key twice."},
-	{"endpoint_not_allowed", PermissionDenied, "This API key may not use this endpoint."},
-	{"environment_not_found", NotFound, "The project has no such environment."},
-	{"erasure_in_progress", Conflict, "The erasure has started to destroy data and cannot be canceled."},
-	{"erasure_not_exported", Conflict, "The requested export has not been downloaded yet."},
-	{"erasure_not_found", NotFound, "The tenant is not being erased."},
-	{"erasure_retained", Conflict, "The data is retained until the end of the erasure's retention period."},
-	{"erasure_step_mismatch", Conflict, "The erasure is at a different step."},
-	{"erasure_uncertified", Conflict, "There is no certificate yet."},
-	{"erasure_unconfirmed", Conflict, "A node has not confirmed its part of the erasure."},
-	{"event_too_large", Upstream, "The provider sent an event that is too large."},
-	{"export_not_requested", Conflict, "No erasure of the tenant is waiting for an export."},
-	{"failover_failed", Unavailable, "The failover of the tenant's journal failed."},
-	{"fenced", Unavailable, "The tenant has been reassigned with a newer epoch."},
-	{"file_unknown", NotFound, "The node does not have the file."},
-	{"foreign_snapshot", Conflict, "The snapshot belongs to another cluster."},
-	{"grant_exists", Conflict, "A grant with this ID already exists."},
-	{"grant_not_found", NotFound, "There is no such grant."},
-	{"header_timeout", RequestTimeout, "The request headers did not arrive in time."},
-	{"headers_too_large", HeadersTooLarge, "The request headers are too large."},
-	{"idempotency_key_consumed", Conflict,
-		"The request with this Idempotency-Key may have been charged, and no complete response is stored for " +
-			"replay."},
-	{"idempotency_key_in_use", Conflict, "The first request with this Idempotency-Key is still running."},
-	{"idempotency_key_reused", Conflict, "The Idempotency-Key was used for another request."},
-	{"identity_provider_unavailable", Unavailable, "The identity provider is not available at the moment."},
-	{"internal_error", Internal, "The gateway failed to handle the request."},
-	{"invalid_api_key", Unauthenticated, "The API key is missing or not valid."},
-	{"invalid_before", InvalidRequest, "The parameter \"before\" must be a sequence number."},
-	{"invalid_call", InvalidRequest, "The call cannot be decoded."},
-	{"invalid_command", InvalidRequest, "The change cannot be decoded."},
-	{"invalid_csr", InvalidRequest, "The certificate request cannot be signed."},
-	{"invalid_id", InvalidRequest, "The path contains characters that are not allowed."},
-	{"invalid_join", InvalidRequest, "The join request does not describe the node."},
-	{"invalid_json", InvalidRequest, "The request body is not a JSON object."},
-	{"invalid_limit", InvalidRequest, "The parameter \"limit\" must be between 1 and 1000000."},
-	{"invalid_manifest", InvalidRequest, "The manifest is not valid."},
-	{"invalid_node", InvalidRequest, "A node ID must have 1 to 128 bytes."},
-	{"invalid_plugin", InvalidRequest, "The file is not a Linux executable (ELF)."},
-	{"invalid_query", InvalidRequest, "A query parameter is not valid."},
-	{"invalid_recipient", InvalidRequest, "The recipient must be an age public key, which starts with \"age1\"."},
-	{"invalid_request", InvalidRequest, "The request is not valid."},
-	{"invalid_request_id", InvalidRequest, "The request ID is not valid."},
-	{"invalid_snapshot", InvalidRequest, "The file is not a complete snapshot."},
-	{"invalid_tag", InvalidRequest, "An x-bulkhead tag must be one line of at most 128 printable characters."},
-	{"invalid_token", Unauthenticated, "The token is not valid."},
-	{"invalid_type", InvalidRequest, "A field has a value of the wrong type."},
-	{"invalid_utf8", InvalidRequest, "The body is not valid UTF-8."},
-	{"invalid_value", InvalidRequest, "A field has an invalid value."},
-	{"join_unavailable", Unavailable, "This node does not accept new members now."},
-	{"key_exists", Conflict, "This key exists already."},
-	{"key_in_use", Conflict, "The service account still has API keys."},
-	{"key_not_found", NotFound, "There is no such key."},
-	{"key_revoked", Conflict, "The request was terminated because its credential was revoked, was suspended or has expired."},
-	{"key_rotated", Conflict, "The key has already been rotated."},
-	{"key_suspended", PermissionDenied, "This API key is suspended. Its owner or a platform administrator can resume it."},
-	{"last_node", Conflict, "The last node of a cluster cannot be removed."},
-	{"latency_exceeded", UpstreamTimeout, "The response took longer than the route or a policy allows."},
-	{"launch_required", Conflict, "The environment requires a passed launch check."},
-	{"lease_lost", Unavailable, "This node is cut off from its cluster, so nothing is sent to a provider. Try again."},
-	{"legal_hold", Conflict, "The tenant is under a legal hold."},
-	{"level_lowered", Conflict, "The feature level cannot be lowered."},
-	{"level_too_low", Conflict, "Not every node of the cluster supports this change yet. Finish the upgrade first."},
-	{"level_unsupported", Conflict, "A member's build does not support the feature level."},
-	{"limit_reached", QuotaExhausted, "The stream was terminated because a limit was reached."},
-	{"log_busy", Unavailable, "The tenant's journal is still in use on this node."},
-	{"log_damaged", Unavailable, "Too many replicas of the tenant's journal are damaged."},
-	{"log_not_found", NotFound, "Nothing was ever written to this log."},
-	{"log_poisoned", Unavailable, "The disk of this node has failed."},
-	{"log_unavailable", Unavailable, "The tenant's journal cannot accept records now, so no request is served. Try again later."},
-	{"low_space", Unavailable, "The node has too little disk space."},
-	{"malformed_request", InvalidRequest, "The request is not valid HTTP."},
-	{"member_not_allowed", PermissionDenied, "The holder of this token may not send requests."},
-	{"message_too_large", TooLarge, "The message is too large for one call."},
-	{"method_not_allowed", MethodNotAllowed, "This path does not support this method."},
-	{"method_unknown", Unavailable, "A node of the cluster does not offer this call."},
-	{"missing_required_parameter", InvalidRequest, "The request names no model."},
-	{"missing_tag", PermissionDenied, "The request lacks a required tag."},
-	{"model_failed", Unavailable, "The server of the hosted model is not running. Run `bulkhead gpu models` to see why."},
-	{"model_not_allowed", PermissionDenied, "This API key may not use this model."},
-	{"model_not_found", NotFound, "The model was not found. List the available models with GET /v1/models."},
-	{"model_starting", Unavailable, "The server of the hosted model is still starting."},
-	{"model_unpriced", PermissionDenied, "The model has no price, and a budget applies to the request."},
-	{"monthly_cost_exceeded", QuotaExhausted, "The monthly budget is exceeded."},
-	{"monthly_requests_exceeded", QuotaExhausted, "The monthly request limit is exceeded."},
-	{"monthly_tokens_exceeded", QuotaExhausted, "The monthly token limit is exceeded."},
-	{"moved", Conflict, "The tenant has been assigned to another node."},
-	{"no_cluster", Conflict, "The cluster has not been initialized yet."},
-	{"no_leader", Unavailable, "The cluster has no leader now. Try again."},
-	{"no_lease", Unavailable, "This node is cut off from its cluster. Try again."},
-	{"no_provider", Unavailable, "No provider of this model is configured."},
-	{"no_quorum", Unavailable, "Too few replicas of the tenant's journal can be reached."},
-	{"no_response", Unavailable, "A node of the cluster did not respond."},
-	{"node_behind", Unavailable, "The node has not caught up with the cluster yet."},
-	{"node_busy", Unavailable, "A node of the cluster is at capacity."},
-	{"node_draining", Conflict, "The node is being drained."},
-	{"node_exists", Conflict, "A node with this name already exists."},
-	{"node_not_found", NotFound, "The cluster has no such member."},
-	{"node_not_stable", Conflict, "The node has not been stable for long enough to vote."},
-	{"node_not_started", Conflict, "The node has not registered since it was last started."},
-	{"node_removed", Conflict, "The node was removed from the cluster."},
-	{"node_unknown", NotFound, "The node is not a member of the cluster."},
-	{"node_unreachable", Unavailable, "The node cannot be reached."},
-	{"not_assigned", Conflict, "The tenant is not assigned to the node."},
-	{"not_found", NotFound, "There is no such endpoint."},
-	{"not_leader", PermissionDenied, "Only the leader moves tenants."},
-	{"notification_failed", Upstream, "The receiver did not accept the notification."},
-	{"object_changed", Conflict, "The object was changed after it was read."},
-	{"object_not_found", NotFound, "There is no such object."},
-	{"parameter_not_allowed", PermissionDenied,
-		"The provider of this model is shared with other tenants, so objects stored there cannot be " +
-			"referenced by ID. Send the content itself."},
-	{"permission_denied", PermissionDenied, "The caller does not have permission for this operation."},
-	{"personal_key_not_allowed", PermissionDenied, "The environment accepts service account keys only."},
-	{"personal_keys_forbidden", PermissionDenied, "Personal keys are not allowed in this environment."},
-	{"plan_changed", Conflict, "The plan has changed since it was shown. Review and confirm it again."},
-	{"plugin_error", Upstream, "The provider's plugin failed."},
-	{"plugin_too_large", TooLarge, "The plugin is too large."},
-	{"policy_pending", Unavailable, "The tenant's configuration is being updated; try again."},
-	{"project_not_found", NotFound, "There is no such project."},
-	{"queue_full", RateLimited, "Too many requests are waiting."},
-	{"queue_timeout", RateLimited, "The request waited too long in the queue."},
-	{"quorum_at_risk", Conflict, "Without the node the cluster would have no quorum."},
-	{"reason_required", InvalidRequest, "This operation requires a reason for the audit log."},
-	{"receipt_not_found", NotFound, "The ledger has no receipt for this request."},
-	{"receipts_invalid", InvalidRequest, "The receipts do not verify."},
-	{"receipts_missing", Unavailable, "Receipts that the proof needs are missing."},
-	{"receipts_out_of_order", Conflict, "The receipts do not follow the last committed receipt."},
-	{"replicas_at_risk", Conflict, "Removing the node would leave too few healthy replicas."},
-	{"replicas_conflict", Conflict, "The set of replicas has changed in the meantime."},
-	{"replicas_lost", Conflict, "Too few replicas of a journal are left."},
-	{"request_too_large", TooLarge, "The request body is too large."},
-	{"requests_per_minute_exceeded", RateLimited, "The limit of requests per minute is exceeded."},
-	{"response_not_found", NotFound, "There is no response with this ID."},
-	{"response_too_large", Upstream, "The provider's response is too large."},
-	{"restore_unconfirmed", Unavailable, "The snapshot is restored, but this node has not seen it yet."},
-	{"restore_unknown", Unavailable, "The outcome of the restore is unknown. Check the cluster status before trying again."},
-	{"scope_not_found", PermissionDenied,
-		"The project, environment or service account to which requests of users are billed does not exist."},
-	{"sealed_invalid", InvalidRequest, "The key shares are not sealed to this cluster."},
-	{"service_account_not_found", NotFound, "There is no such service account."},
-	{"service_unknown", Unavailable, "A node of the cluster does not offer this service."},
-	{"share_destroyed", Conflict, "The tenant's key share was destroyed, so its data can no longer be decrypted."},
-	{"share_invalid", InvalidRequest, "The key share does not match its ID."},
-	{"share_not_found", NotFound, "This member does not have the key share."},
-	{"share_not_replicated", Unavailable, "Too few members can store the tenant's key share. Try again."},
-	{"share_unreachable", Unavailable, "No member that has the tenant's key share can be reached. Try again."},
-	{"shutting_down", Unavailable, "The gateway is shutting down. Try again."},
-	{"slice_taken", Conflict, "The placement is not available on the node, or another claim holds it."},
-	{"slice_unavailable", Unavailable, "The hosted model has no slice now. Run `bulkhead gpu models` to see why."},
-	{"snapshot_damaged", InvalidRequest, "The file is damaged or is not a snapshot."},
-	{"source_not_allowed", PermissionDenied, "This API key may not be used from this address."},
-	{"stale_epoch", Conflict, "Only the owner of the tenant's current epoch may report on its replicas."},
-	{"statement_not_found", NotFound, "The tenant has no statement for this month."},
-	{"still_referenced", Conflict, "Another object refers to this object."},
-	{"tenant_erased", PermissionDenied, "The tenant's data is being destroyed."},
-	{"tenant_erasing", Conflict, "The tenant is being erased."},
-	{"tenant_moved", Unavailable, "The tenant is served by another node. Try again."},
-	{"tenant_moving", Unavailable, "The tenant is moving to another node. Try again."},
-	{"tenant_not_found", NotFound, "The tenant does not exist."},
-	{"tenant_not_suspended", Conflict, "The tenant is not suspended."},
-	{"tenant_suspended", PermissionDenied, "The tenant of this API key is suspended."},
-	{"tenant_unavailable", Unavailable, "The tenant's worker is moving or starting, and too many requests wait for it. Try again."},
-	{"token_exists", Conflict, "There is such a join token already."},
-	{"token_expired", PermissionDenied, "The join token has expired."},
-	{"token_unknown", PermissionDenied, "The join token is not valid."},
-	{"token_used", PermissionDenied, "The join token was used already."},
-	{"tokens_per_minute_exceeded", RateLimited, "The limit of tokens per minute is exceeded."},
-	{"too_deep", InvalidRequest, "The body is nested too deeply."},
-	{"too_many_bytes_in_flight", RateLimited, "Too many bytes of this tenant are in flight."},
-	{"too_many_connections", RateLimited, "Too many connections of this tenant are open."},
-	{"too_many_grants", Conflict, "The tenant has reached the limit of 1024 grants per year."},
-	{"too_many_keys", InvalidRequest, "The body has too many keys."},
-	{"too_many_requests_in_flight", RateLimited, "Too many requests of this tenant are in flight."},
-	{"too_many_tokens", Conflict, "There are 256 join tokens. Wait until one expires."},
-	{"too_many_wraps", Conflict, "There are 4096 wrapped secrets. Wait until one is read or expires."},
-	{"trailing_data", InvalidRequest, "The request body has data after the JSON object."},
-	{"transfer_unknown", Unavailable, "No new leader was observed in time. Check the cluster status."},
-	{"unauthenticated", Unauthenticated, "The admin API token is missing or not valid."},
-	{"unknown_parameter", InvalidRequest, "Upstream addresses and credentials cannot be chosen by a request."},
-	{"unknown_url", NotFound, "There is nothing at this path."},
-	{"unsupported_content_encoding", UnsupportedMedia, "Request bodies may be compressed with gzip only."},
-	{"unsupported_endpoint", NotFound, "The provider does not serve this endpoint."},
-	{"unsupported_parameter", InvalidRequest, "The provider of this model does not support a field of the request."},
-	{"upgrade_not_supported", UpgradeRequired, "WebSockets are not supported; send the request with POST."},
-	{"upstream_auth_failed", UpstreamRefused, "The provider refused the gateway's credential."},
-	{"upstream_conflict", Conflict, "The provider is busy with an object that the request refers to. Try again."},
-	{"upstream_error", Upstream, "The provider failed."},
-	{"upstream_interrupted", Upstream, "The provider's response was interrupted."},
-	{"upstream_invalid_request", InvalidRequest, "The provider rejected the request."},
-	{"upstream_invalid_response", Upstream, "The provider's response is not valid."},
-	{"upstream_not_found", UpstreamRefused, "The provider does not have the model or endpoint that the route targets."},
-	{"upstream_outcome_unknown", Upstream, "The connection was lost while the request was running; it may have been carried out."},
-	{"upstream_overloaded", Unavailable, "The provider is overloaded or starting. Try again."},
-	{"upstream_quota_exhausted", UpstreamRefused, "The gateway's account at the provider is exhausted."},
-	{"upstream_rate_limited", RateLimited, "The provider is limiting the gateway's requests."},
-	{"upstream_reference_unknown", NotFound, "The provider does not have an object that the request refers to."},
-	{"upstream_timeout", UpstreamTimeout, "The provider did not respond in time."},
-	{"upstream_too_large", TooLarge, "The provider rejected the request as too large."},
-	{"upstream_unexpected_status", Upstream, "The provider responded with an unexpected status."},
-	{"upstream_unreachable", Upstream, "The provider could not be reached."},
-	{"upstream_unsupported_media", UnsupportedMedia, "The provider does not accept a type of file in the request."},
-	{"usage_changed", Conflict, "The tenant's usage has changed in the meantime."},
-	{"usage_not_available", Unavailable, "This node is still fetching the usage of a closed month. Try again."},
-	{"use_tenant_delete", Conflict, "A tenant with data must be deleted with `bulkhead tenant delete`."},
-	{"weights_missing", Unavailable, "This node does not have all files of the model yet. Try again."},
-	{"worker_draining", Unavailable, "The tenant is being restarted; try again."},
-	{"worker_failed", Upstream, "The tenant's worker refused the query."},
-	{"worker_restarting", Unavailable, "The tenant's worker failed and restarts after a pause. Try again."},
-	{"worker_starting", Unavailable, "The tenant is starting and too many requests wait for it. Try again."},
-	{"worker_unavailable", Unavailable, "The tenant's worker does not respond."},
-	{"wrap_exists", Conflict, "A wrapped secret with this ID already exists."},
-	{"wrap_not_found", NotFound, "The link is not valid, has expired or was used already."},
-	{"wrong_node", PermissionDenied, "A node may register only itself."},
-}
+// InferenceCodes returns the specifications of the error codes that the inference API returns, sorted by code.
+func InferenceCodes() []CodeSpec { return slices.Clone(inferenceCodes[:]) }
 
-// Codes returns the specifications of all error codes, sorted by code.
-func Codes() []CodeSpec { return slices.Clone(codes[:]) }
+// AdminCodes returns the specifications of all other error codes, sorted by code.
+func AdminCodes() []CodeSpec { return slices.Clone(adminCodes[:]) }
+
+// Codes returns the specifications of all error codes: InferenceCodes followed by AdminCodes.
+func Codes() []CodeSpec { return slices.Concat(inferenceCodes[:], adminCodes[:]) }
+
+// IsDefined reports whether c is one of Bulkhead's own error codes.
+func (c Code) IsDefined() bool { return c.spec().Code != "" }
 
 // Kind returns the kind of errors with this code. It returns Internal for an unknown code.
 func (c Code) Kind() Kind { return c.spec().Kind }
 
-// Message returns the default message of errors with this code. It returns "" for an unknown code.
-func (c Code) Message() string { return c.spec().Message }
+// Message returns the default message of errors with this code: its meaning followed by its remedy. It returns "" for
+// an unknown code.
+func (c Code) Message() string {
+	spec := c.spec()
+	return strings.TrimSpace(spec.Meaning + " " + spec.Remedy)
+}
+
+// Err returns a new Error with this code and its default message.
+func (c Code) Err() *Error { return NewError(c, c.Message()) }
+
+// Errorf returns a new Error with this code. Its message is the formatted sentence, which replaces the code's general
+// meaning by names and numbers, followed by the code's remedy. Format a name that a client chose with %.128q.
+func (c Code) Errorf(format string, args ...any) *Error {
+	return NewError(c, fmt.Sprintf(format, args...)+" "+c.spec().Remedy)
+}
 
 // spec returns the table row of c, or the zero CodeSpec if c is unknown.
 func (c Code) spec() CodeSpec {
-	i, found := slices.BinarySearchFunc(codes[:], c, func(spec CodeSpec, target Code) int {
-		return strings.Compare(string(spec.Code), string(target))
-	})
-	if !found {
-		return CodeSpec{}
+	for _, table := range [...][]CodeSpec{inferenceCodes[:], adminCodes[:]} {
+		i, found := slices.BinarySearchFunc(table, c, func(spec CodeSpec, target Code) int {
+			return strings.Compare(string(spec.Code), string(target))
+		})
+		if found {
+			return table[i]
+		}
 	}
-	return codes[i]
+	return CodeSpec{}
 }

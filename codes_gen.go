@@ -1,4 +1,4 @@
-// Code generated from the table in codes.go by "go generate"; DO NOT EDIT.
+// Code generated from the tables of error codes by "go generate"; DO NOT EDIT.
 
 package bulkhead
 

@@ -72,16 +72,20 @@ func (k Kind) spec() errorKindSpec {
 	return errorKindSpecs[k]
 }
 
-// Error is an error that can be reported to a client. Message must not contain a provider's
-// text, a file path or a secret; such details belong in Err, which is only logged.
+// Error is an error that can be reported to a client. Message must not contain a file path or a
+// secret; such details belong in Err, which is only logged. An Error whose Message quotes a provider
+// must have an Err that does not, because the method Error then keeps the quote out of the node's log.
 type Error struct {
 	Kind    Kind
 	Code    Code
 	Message string // human-readable text for the client
 	Param   string // request field that caused the error, if any
 
-	// Limit describes the exceeded limit and its remaining amount, if a limit caused the
-	// error. It is sent as x-bulkhead-limit.
+	// ProviderCode is the provider's own code for an error that it found in the request, or empty. It
+	// is sent only to the client; receipts, logs and metrics use Code.
+	ProviderCode string
+
+	// Limit is the value of the header x-bulkhead-limit if a limit caused the error, and otherwise empty.
 	Limit string
 
 	// RetryAfter is the delay after which the client may retry. It is sent as Retry-After
@@ -110,6 +114,13 @@ func (e *Error) WithParam(param string) *Error {
 	return &clone
 }
 
+// WithRetryAfter returns a copy of e that asks the client to retry after the given delay.
+func (e *Error) WithRetryAfter(delay time.Duration) *Error {
+	clone := *e
+	clone.RetryAfter = delay
+	return &clone
+}
+
 // Error returns the code followed by the underlying cause, or by the message if there is no cause.
 func (e *Error) Error() string {
 	if e.Err != nil {
@@ -128,7 +139,7 @@ func AsError(err error) *Error {
 	if errors.As(err, &e) {
 		return e
 	}
-	return NewError(CodeInternalError, CodeInternalError.Message()).WithCause(err)
+	return CodeInternalError.Err().WithCause(err)
 }
 
 // Status returns the HTTP status of e.

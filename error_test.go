@@ -78,3 +78,30 @@ func TestRetryHeadersDependOnErrorKind(t *testing.T) {
 		}
 	}
 }
+
+func TestProviderCodeReachesClientUnlessItImitatesGatewayCode(t *testing.T) {
+	for _, tc := range []struct {
+		code         bulkhead.Code
+		providerCode string
+		want         string
+	}{
+		{bulkhead.CodeUpstreamInvalidRequest, "tool_use_failed", "tool_use_failed"},
+		{bulkhead.CodeUpstreamInvalidRequest, "invalid_value", "invalid_value"},
+		{bulkhead.CodeUpstreamInvalidRequest, "daily_cost_exceeded", "upstream_invalid_request"},
+		{bulkhead.CodeUpstreamInvalidRequest, "KEY_REVOKED", "upstream_invalid_request"},
+		{bulkhead.CodeContextLengthExceeded, "model_max_prompt_tokens_exceeded", "context_length_exceeded"},
+	} {
+		e := tc.code.Err()
+		e.ProviderCode = tc.providerCode
+		if body := string(e.Body(bulkhead.OpenAI, "")); !strings.Contains(body, `"code":"`+tc.want+`"`) {
+			t.Errorf("%s: got %s, want the code %s", tc.providerCode, body, tc.want)
+		}
+
+		details := `"details":{"error_code":"` + string(tc.code) + `","provider_code":"` + tc.providerCode + `"}`
+		for _, format := range []bulkhead.APIFormat{bulkhead.OpenAI, bulkhead.Anthropic, bulkhead.OpenAIResponses} {
+			if body := string(e.Body(format, "")); !strings.Contains(body, details) {
+				t.Errorf("%s: got %s, want %s", tc.providerCode, body, details)
+			}
+		}
+	}
+}

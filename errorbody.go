@@ -21,12 +21,12 @@ const responsesAPIOverloadedCode Code = "server_is_overloaded"
 
 // OpenAIErrorDetail is the "error" object of an error response in OpenAI's API.
 type OpenAIErrorDetail struct {
-	Message   string                  `json:"message"`
-	Type      string                  `json:"type"`
-	Param     *string                 `json:"param"`
-	Code      *Code                   `json:"code"`
-	RequestID RequestID               `json:"request_id,omitempty"`
-	Details   *bulkheadErrorCodeField `json:"details,omitempty"`
+	Message   string      `json:"message"`
+	Type      string      `json:"type"`
+	Param     *string     `json:"param"`
+	Code      *Code       `json:"code"`
+	RequestID RequestID   `json:"request_id,omitempty"`
+	Details   *errorCodes `json:"details,omitempty"`
 }
 
 // openAIErrorBody is an error response in OpenAI's API.
@@ -43,21 +43,22 @@ type anthropicErrorBody struct {
 
 // anthropicErrorDetail is the "error" object of an anthropicErrorBody.
 type anthropicErrorDetail struct {
-	Type    string                  `json:"type"`
-	Message string                  `json:"message"`
-	Details *bulkheadErrorCodeField `json:"details,omitempty"`
+	Type    string      `json:"type"`
+	Message string      `json:"message"`
+	Details *errorCodes `json:"details,omitempty"`
 }
 
-// bulkheadErrorCodeField carries Bulkhead's error code where the API has no code field, or where that field
-// must hold a code that the API defines.
-type bulkheadErrorCodeField struct {
-	ErrorCode Code `json:"error_code"`
+// errorCodes carries Bulkhead's error code and the provider's, where the API has no code field or that field
+// holds another code than Bulkhead's.
+type errorCodes struct {
+	ErrorCode    Code   `json:"error_code"`
+	ProviderCode string `json:"provider_code,omitempty"`
 }
 
 // Body returns the JSON response body for e in the given format, without a trailing newline.
 func (e *Error) Body(format APIFormat, id RequestID) []byte {
 	if format == Anthropic {
-		detail := anthropicErrorDetail{Type: e.Kind.spec().anthropicType, Message: e.Message, Details: &bulkheadErrorCodeField{e.Code}}
+		detail := anthropicErrorDetail{Type: e.Kind.spec().anthropicType, Message: e.Message, Details: e.codes()}
 		return mustMarshal(anthropicErrorBody{Type: "error", Error: detail, RequestID: id})
 	}
 
@@ -65,7 +66,7 @@ func (e *Error) Body(format APIFormat, id RequestID) []byte {
 	if format == OpenAIResponses && e.Kind == UpstreamRefused {
 		// The Codex CLI retries a 5xx response 30 times unless it has this error code.
 		detail.Code = new(responsesAPIOverloadedCode)
-		detail.Details = &bulkheadErrorCodeField{e.Code}
+		detail.Details = e.codes()
 	}
 	return mustMarshal(openAIErrorBody{detail})
 }
@@ -77,9 +78,36 @@ func (e *Error) OpenAIDetail(id RequestID) OpenAIErrorDetail {
 		detail.Param = &e.Param
 	}
 	if e.Code != "" {
-		detail.Code = &e.Code
+		detail.Code = new(e.clientCode())
+	}
+	if e.ProviderCode != "" {
+		detail.Details = e.codes()
 	}
 	return detail
+}
+
+func (e *Error) codes() *errorCodes {
+	return &errorCodes{ErrorCode: e.Code, ProviderCode: e.ProviderCode}
+}
+
+// clientCode returns the value of the field "code". That is the provider's code if there is one, so that SDKs can act
+// on it as they would without a gateway. There are two exceptions: agents need Bulkhead's uniform code for a prompt
+// that is too long, and a provider must not be able to report a problem with the client's key, limits or permissions.
+func (e *Error) clientCode() Code {
+	code := Code(e.ProviderCode)
+	if code == "" || e.Code == CodeContextLengthExceeded {
+		return e.Code
+	}
+
+	switch code {
+	case CodeContentFilter, CodeInvalidJSON, CodeInvalidRequest, CodeInvalidType, CodeInvalidValue, CodeMissingRequiredParameter,
+		CodeModelNotFound, CodeUnknownParameter, CodeUnsupportedParameter:
+		return code // providers use these codes with the same meaning as Bulkhead
+	}
+	if Code(strings.ToLower(e.ProviderCode)).IsDefined() {
+		return e.Code
+	}
+	return code
 }
 
 // ResponsesCode returns the code that OpenAI's Responses API uses for e in a failed response.
@@ -102,10 +130,11 @@ func (e *Error) ResponsesCode() Code {
 		}
 		return "server_error"
 	case InvalidRequest:
-		code := string(e.Code)
-		definedByAPI := e.Code == CodeContextLengthExceeded || strings.Contains(code, "image") || strings.HasSuffix(code, "_policy")
+		code := e.clientCode()
+		definedByAPI := code == CodeContextLengthExceeded || strings.Contains(string(code), "image") ||
+			strings.HasSuffix(string(code), "_policy")
 		if definedByAPI {
-			return e.Code
+			return code
 		}
 	}
 	return "invalid_prompt"

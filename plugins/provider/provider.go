@@ -150,22 +150,31 @@ type Response struct {
 }
 
 // Failure is a provider's error, classified for the gateway.
+//
+// The adapter passes on the provider's words unchanged. The worker, which knows the credentials, redacts and shortens
+// them. It shows them to the client if the request was at fault, and keeps them in the tenant's request log.
 type Failure struct {
 	Kind       bulkhead.Kind // determines the HTTP status for the client
-	Code       bulkhead.Code
-	Message    string // shown to the client; must not contain a secret or an address
-	Param      string // field of the client's request that caused the error, if any
-	Retryable  bool   // another provider or model, or a later attempt, may succeed
-	NotCharged bool   // the provider certainly did not charge for the attempt
-	RetryAfter int64  // delay before a retry in milliseconds; 0 if unknown
+	Code       bulkhead.Code // recorded in the receipt, so it must not be taken from the provider's response
+	Message    string        // the adapter's own description, which the client always sees
+	Param      string        // field of the client's request that caused the error, if any
+	Retryable  bool          // another provider or model, or a later attempt, may succeed
+	NotCharged bool          // the provider certainly did not charge for the attempt
+	RetryAfter int64         // delay before a retry in milliseconds; 0 if unknown
+
+	ProviderMessage string // the provider's text: valid UTF-8 of at most MaxProviderMessageBytes, or empty
+	ProviderCode    string // the provider's own error code, if any
 }
+
+// MaxProviderMessageBytes is the maximum length of Failure.ProviderMessage.
+const MaxProviderMessageBytes = 4 << 10
 
 // NewFailure returns a Failure with the given code and its kind and default message.
 func NewFailure(c bulkhead.Code) *Failure {
 	return &Failure{Kind: c.Kind(), Code: c, Message: c.Message()}
 }
 
-// ClientError converts f to the error that the client receives.
+// ClientError converts f to an error for the client, without the provider's message and code.
 func (f *Failure) ClientError() *bulkhead.Error {
 	return &bulkhead.Error{
 		Kind:       f.Kind,

@@ -124,7 +124,7 @@ func (w *ErrorWriter) responsesErrorEvents(failure *bulkhead.Error) []byte {
 	last := formatJSONEvent("error", errorEvent{
 		Type:     "error",
 		Sequence: w.nextSequence + 1,
-		Code:     failure.Code,
+		Code:     detail.Code,
 		Message:  failure.Message,
 		Param:    detail.Param,
 		Error:    detail,
@@ -180,7 +180,7 @@ type responseError struct {
 type errorEvent struct {
 	Type     string                     `json:"type"`
 	Sequence int64                      `json:"sequence_number"`
-	Code     bulkhead.Code              `json:"code"`
+	Code     *bulkhead.Code             `json:"code"`
 	Message  string                     `json:"message"`
 	Param    *string                    `json:"param"`
 	Error    bulkhead.OpenAIErrorDetail `json:"error"`

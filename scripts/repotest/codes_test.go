@@ -13,7 +13,7 @@ import (
 func TestErrorCodesAreNotStringLiterals(t *testing.T) {
 	positions, files := parseSources(t)
 	for name, file := range files {
-		if name == "codes.go" || isWithin(name, "scripts") {
+		if isWithin(name, "scripts") {
 			continue
 		}
 		ast.Inspect(file, func(node ast.Node) bool {
@@ -43,7 +43,7 @@ func literalErrorCode(node ast.Node) string {
 	}
 
 	name, ok := field.(*ast.Ident)
-	if !ok || name.Name != "Code" || bulkhead.Code(stringLiteral(value)).Message() == "" {
+	if !ok || name.Name != "Code" || !bulkhead.Code(stringLiteral(value)).IsDefined() {
 		return ""
 	}
 	return stringLiteral(value)

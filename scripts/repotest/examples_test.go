@@ -93,13 +93,13 @@ func TestTroubleshootingGuideListsEveryInternalAndUnavailableErrorCode(t *testin
 	for _, spec := range bulkhead.Codes() {
 		gatewayFailure := spec.Kind == bulkhead.Unavailable || spec.Kind == bulkhead.Internal
 		if gatewayFailure && !strings.Contains(section, "`"+string(spec.Code)+"`") {
-			t.Errorf("%s (%s) is not covered", spec.Code, spec.Message)
+			t.Errorf("%s (%s) is not covered", spec.Code, spec.Meaning)
 		}
 	}
 
 	notCodes := []string{"upstream_", "replica_lag", "under_replicated"}
 	for _, match := range regexp.MustCompile("`([a-z]+_[a-z_]*)`").FindAllStringSubmatch(section, -1) {
-		if bulkhead.Code(match[1]).Message() == "" && !slices.Contains(notCodes, match[1]) {
+		if !bulkhead.Code(match[1]).IsDefined() && !slices.Contains(notCodes, match[1]) {
 			t.Errorf("%s is not an error code", match[1])
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
 )
@@ -20,6 +21,7 @@ type Details struct {
 	RequestedModel string             `json:"asked,omitempty" doc:"model named in a refused request"`
 	Limit          string             `json:"limit,omitempty" doc:"limit that refused the request, as described to the client"`
 	Reason         string             `json:"reason,omitempty" doc:"why the request failed, as written to the node's log"`
+	ProviderError  string             `json:"provider_error,omitempty" doc:"the provider's status and error message, with secrets and request content redacted"`
 	Changed        string             `json:"changed,omitempty" doc:"space-separated request fields that were changed or removed for the provider; includes prompt if the provider truncated it"`
 	Unchecked      bool               `json:"unchecked,omitempty" doc:"an external check returned no verdict, and its policy allowed the request"`
 	Score          *float64           `json:"score,omitempty" doc:"latest score from POST /v1/feedback, from -1 to 1"`
@@ -38,19 +40,21 @@ type FailedAttempt struct {
 	Provider      string `json:"provider"`
 	UpstreamModel string `json:"upstream_model"`
 	Code          string `json:"code" doc:"error code of the failure"`
+	ProviderError string `json:"provider_error,omitempty" doc:"the provider's status and error message, redacted"`
 	StartMS       int64  `json:"start_ms" doc:"milliseconds from the arrival of the request to the start of the attempt"`
 	LatencyMS     int64  `json:"latency_ms" doc:"milliseconds from the start of the attempt to its failure"`
 }
 
-// AddFailedAttempt appends the attempt with the receipt r to d.FailedAttempts.
-func (d *Details) AddFailedAttempt(r *Receipt) {
+// AddFailedAttempt appends the attempt with the receipt r to d.FailedAttempts. providerError is as in
+// Details.ProviderError.
+func (d *Details) AddFailedAttempt(r *Receipt, providerError string) {
 	start := r.QueueMS
 	if n := len(d.FailedAttempts); n > 0 {
 		previous := d.FailedAttempts[n-1]
 		start = previous.StartMS + previous.LatencyMS
 	}
 	attempt := FailedAttempt{
-		Provider: r.Provider, UpstreamModel: r.UpstreamModel, Code: r.Code,
+		Provider: r.Provider, UpstreamModel: r.UpstreamModel, Code: r.Code, ProviderError: providerError,
 		StartMS: start, LatencyMS: max(r.LatencyMS-start, 0),
 	}
 	d.FailedAttempts = append(slices.Clip(d.FailedAttempts), attempt) // copies of d may share the array
@@ -60,7 +64,7 @@ func (d *Details) AddFailedAttempt(r *Receipt) {
 const MaxDetails = 2048
 
 // Encode returns d as a compact JSON object, or nil if all fields are zero. If the result would
-// exceed MaxDetails, Encode omits the oldest entries of d.FailedAttempts.
+// exceed MaxDetails, Encode shortens the providers' errors, and then omits the oldest entries of d.FailedAttempts.
 func (d Details) Encode() []byte {
 	for {
 		b, err := json.Marshal(d)
@@ -69,11 +73,32 @@ func (d Details) Encode() []byte {
 			panic("internal error: encode details: " + err.Error())
 		case len(b) == len("{}"):
 			return nil
-		case len(b) <= MaxDetails || len(d.FailedAttempts) == 0:
+		case len(b) <= MaxDetails || !d.shorten():
 			return b
 		}
-		d.FailedAttempts = d.FailedAttempts[1:]
 	}
+}
+
+// shorten halves the longest provider error of d or, if none is left, removes the oldest failed attempt. It returns
+// false if d has neither.
+func (d *Details) shorten() bool {
+	d.FailedAttempts = slices.Clone(d.FailedAttempts) // copies of d may share the array
+	longest := &d.ProviderError
+	for i := range d.FailedAttempts {
+		if text := &d.FailedAttempts[i].ProviderError; len(*text) > len(*longest) {
+			longest = text
+		}
+	}
+
+	switch {
+	case *longest != "":
+		*longest = strings.ToValidUTF8((*longest)[:len(*longest)/2], "")
+	case len(d.FailedAttempts) > 0:
+		d.FailedAttempts = d.FailedAttempts[1:]
+	default:
+		return false
+	}
+	return true
 }
 
 // Record is an entry of the tenant's request log: a receipt and its details.

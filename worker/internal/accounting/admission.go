@@ -65,10 +65,11 @@ type Result struct {
 	// Request fields changed for the provider; if not empty, replaces the Plan's receipt.Details.Changed.
 	Changed string
 	// Counts of masked sensitive values; if not empty, replaces the Plan's receipt.Receipt.Masked.
-	Masked       string
-	ResponseHash string                // see receipt.Receipt.ResponseHash
-	Content      *Content              // texts for the request log; nil if content is not logged
-	Response     *idempotency.Response // response to store for idempotent replay, or nil
+	Masked        string
+	ProviderError string                // see receipt.Details.ProviderError
+	ResponseHash  string                // see receipt.Receipt.ResponseHash
+	Content       *Content              // texts for the request log; nil if content is not logged
+	Response      *idempotency.Response // response to store for idempotent replay, or nil
 }
 
 // Settlement is the final charge for a request.
@@ -361,7 +362,7 @@ func (adm *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error
 	}
 
 	previous := adm.currentAttempt
-	previous.Details.AddFailedAttempt(failed)
+	previous.Details.AddFailedAttempt(failed, res.ProviderError)
 	adm.currentAttempt = p.Attempt
 	adm.currentAttempt.Attempt = previous.Attempt + 1
 	adm.currentAttempt.QueueMS = previous.QueueMS

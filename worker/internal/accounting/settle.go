@@ -25,6 +25,7 @@ func (adm *Admission) Settle(ctx context.Context, res Result) (*Settlement, erro
 	r := adm.buildReceipt(res)
 	r.Final = true
 	adm.currentAttempt.Details.Reason = res.Reason
+	adm.currentAttempt.Details.ProviderError = res.ProviderError
 	adm.currentAttempt.Details.Changed = cmp.Or(res.Changed, adm.currentAttempt.Details.Changed)
 	r.Masked = cmp.Or(res.Masked, r.Masked)
 	if res.Content != nil {

@@ -107,10 +107,10 @@ func (req *request) redactedSpanAttribute(text string) string {
 	return text[:min(len(text), control.MaxAttribute)]
 }
 
-// otelErrorType returns the value of the attribute error.type for code. Codes that a provider defined
+// otelErrorType returns the value of the attribute error.type for code. Codes that a plugin defined
 // become "_OTHER", which keeps the number of values bounded.
 func otelErrorType(code bulkhead.Code) string {
-	if code != "" && code.Message() == "" {
+	if code != "" && !code.IsDefined() {
 		return "_OTHER"
 	}
 	return string(code)
