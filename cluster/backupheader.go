@@ -22,7 +22,7 @@ import (
 // The id field holds the cluster ID, a NUL byte and the version of the build.
 const (
 	backupMagic             = "BHBACKUP"
-	backupVersion           = 3
+	backupVersion           = 4
 	backupHeaderPrefixBytes = 12                 // size of the fields before the cluster ID
 	backupHeaderSuffixBytes = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
 	maxClusterIDBytes       = 256

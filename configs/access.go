@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
 // Access configures single sign-on through OpenID Connect and the permissions of the node's admin
@@ -85,7 +87,7 @@ type ScopeRule struct {
 	TenantClaim    bool   `yaml:"tenant_claim"`    // instead of tenant: matches the tenant that the token's tenant claim names
 	Group          string `yaml:"group"`           // limits the rule to this group; default: all users
 	Project        string `yaml:"project"`         // project to which the requests are attributed
-	Env            string `yaml:"env"`             // test or sandbox; prod only if that environment allows personal_keys
+	Env            string `yaml:"env"`             // name of an environment of the project; in the class prod, it must allow personal_keys
 	ServiceAccount string `yaml:"service_account"` // existing service account of the project
 }
 
@@ -242,8 +244,8 @@ func (v *validator) checkRequestAttributionRules(path string, i *Issuer) {
 		v.checkTenantSelector(path, p.Tenant, p.TenantClaim)
 		v.checkName(path+".project", p.Project)
 		v.checkName(path+".service_account", p.ServiceAccount)
-		if !slices.Contains([]string{"prod", "test", "sandbox"}, p.Env) {
-			v.add(path+".env", fmt.Sprintf("%.40q is not an environment; use prod, test or sandbox", p.Env))
+		if err := manifest.CheckEnvironmentName(p.Env); err != nil {
+			v.add(path+".env", err.Error())
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestInvalidSingleSignOnSettingsAreRejected(t *testing.T) {
 		{"scope without a tenant", "{tenant: acme, project", "{project", path + ".request_scopes[0].tenant: is missing"},
 		{"no project", "project: p, env", "env", path + ".request_scopes[0].project: is missing"},
 		{"no account", ", service_account: people", "", path + ".request_scopes[0].service_account: is missing"},
-		{"env", "env: test", "env: staging", path + `.request_scopes[0].env: "staging" is not an environment`},
+		{"env", "env: test", "env: Staging", path + `.request_scopes[0].env: "Staging" is not a valid environment name`},
 		{"scopes without a data audience", ", data: [api]", "", path + ".request_scopes: has no effect without audiences.data"},
 		{"reach", "access:\n", "access:\n  token: most\n", `access.token: "most" is not a token scope`},
 		{"field", "client_id", "clientid", "unknown field; did you mean client_id?"},

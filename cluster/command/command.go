@@ -37,7 +37,7 @@ type Key struct {
 	ExpiresAt int64             `json:"expires_at,omitempty"` // Unix milliseconds; 0 means never
 	RevokedAt int64             `json:"revoked_at,omitempty"` // Unix milliseconds; 0 if the key is not revoked
 	Sources   []string          `json:"sources,omitempty"`    // CIDR networks from which requests are allowed; empty means all
-	// the key belongs to a user: it expires within 30 days and cannot be used in prod
+	// the key belongs to a user: it expires within 30 days and cannot be used in the class prod
 	Personal    bool           `json:"personal,omitempty"`
 	Service     string         `json:"service,omitempty"` // service that uses the key; defaults to the service account's
 	Label       string         `json:"label,omitempty"`   // free-form description

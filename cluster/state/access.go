@@ -118,6 +118,9 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 	return nil
 }
 
+// maxEnvironmentsPerGrant limits the number of environments that an access grant lists.
+const maxEnvironmentsPerGrant = 16
+
 func checkGrant(g *command.AccessGrant) error {
 	switch {
 	case !validRandomID(g.ID):
@@ -128,8 +131,8 @@ func checkGrant(g *command.AccessGrant) error {
 		return invalidCommandError("grantee", "A grant must name its grantee and its grantor, each in 1 to 256 bytes.")
 	case g.Scope != accessScopeRequestLogs:
 		return invalidCommandError("scope", "The scope of a grant must be logs.")
-	case len(g.Envs) > 3 || slices.ContainsFunc(g.Envs, func(e string) bool { return e != "prod" && e != "test" && e != "sandbox" }):
-		return invalidCommandError("envs", "Environments must be prod, test or sandbox.")
+	case len(g.Envs) > maxEnvironmentsPerGrant || slices.ContainsFunc(g.Envs, func(name string) bool { return !bulkhead.ValidName(name) }):
+		return invalidCommandError("envs", "A grant can list at most 16 environments, each by a valid name such as prod or eu-staging.")
 	case g.Reason == "" || len(g.Reason) > audit.MaxText:
 		return invalidCommandError("reason", "A grant must have a reason of 1 to 512 bytes.")
 	case g.CreatedAt < 0 || g.ExpiresAt < 0:

@@ -263,7 +263,7 @@ func TestRequestLogAccessGrantsAreValidatedRevokedAndPruned(t *testing.T) {
 	fx.mustApply(grantAccess(fx, "g3", "other@bank.example", dayMillis))
 	for name, edit := range map[string]func(*command.AccessGrant){
 		"unknown scope":       func(g *command.AccessGrant) { g.Scope = "all" },
-		"unknown environment": func(g *command.AccessGrant) { g.Envs = []string{"dev"} },
+		"invalid environment": func(g *command.AccessGrant) { g.Envs = []string{"Dev"} },
 		"no reason":           func(g *command.AccessGrant) { g.Reason = "" },
 		"no grantee":          func(g *command.AccessGrant) { g.Grantee = "" },
 		"no grantor":          func(g *command.AccessGrant) { g.By = "" },

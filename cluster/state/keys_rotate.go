@@ -6,6 +6,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -79,14 +80,14 @@ func (t *tx) checkRotatable(old *command.Key) error {
 	return nil
 }
 
-// checkPersonalKey returns an error if a personal API key is for the environment prod or is valid for more
-// than 30 days.
+// checkPersonalKey returns an error if a personal API key is for an environment of the class prod or is
+// valid for more than 30 days.
 func (t *tx) checkPersonalKey(k *command.Key) error {
 	switch {
 	case !k.Personal:
 		return nil
-	case k.Env == "prod":
-		return invalidCommandError("env", "A personal key cannot be used in prod.")
+	case t.EnvironmentClass(k.Tenant, k.Env) == manifest.ClassProd:
+		return invalidCommandError("env", "A personal key cannot be used in an environment of the class prod.")
 	case k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxPersonalKeyLifetimeMillis:
 		return invalidCommandError("expires_at", "A personal key must expire within 30 days.")
 	}

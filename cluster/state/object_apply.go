@@ -44,6 +44,13 @@ func (t *tx) applyObjects(cmd *command.Apply) (res ApplyResult, err error) {
 	if err := t.checkReferences(cmd); err != nil {
 		return res, err
 	}
+	for _, o := range cmd.Upsert {
+		if project, ok := o.Spec.(*manifest.Project); ok {
+			if err := t.recordEnvironmentClasses(o.Tenant, project); err != nil {
+				return res, err
+			}
+		}
+	}
 	return res, t.checkKeysNotOrphaned(&res)
 }
 
@@ -62,7 +69,7 @@ func checkRefs(cmd *command.Apply) error {
 		}
 		if o.Spec == nil {
 			return bulkhead.NewError(bulkhead.CodeInvalidManifest,
-				o.String()+": must have exactly one spec, of its own kind")
+				o.String()+": the spec is missing or belongs to another kind")
 		}
 	}
 	return nil

@@ -48,7 +48,7 @@ func (t *tx) missingReference(o *manifest.Object, cmd *command.Apply) string {
 	}
 	switch s := o.Spec.(type) {
 	case *manifest.Project:
-		for _, env := range [...]string{"prod", "test", "sandbox"} {
+		for _, env := range s.EnvironmentNames() {
 			for _, model := range s.Environments[env].Models {
 				if !visible(manifest.KindRoute, model) && !t.providerListsModel(o.Tenant, model) {
 					return "route " + quoteTruncated(model)

@@ -85,9 +85,11 @@ type Meta struct {
 // Tenant is a tenant's configuration together with its worker's epoch (a fencing token) and how much of its
 // usage has been committed.
 type Tenant struct {
-	ID        bulkhead.TenantID
-	Spec      manifest.Tenant
-	Suspended bool
+	ID   bulkhead.TenantID
+	Spec manifest.Tenant
+	// classes of all environments that the tenant has ever had; the map must not be modified
+	EnvironmentClasses manifest.EnvironmentClasses
+	Suspended          bool
 	// the tenant's data is being erased: requests are rejected, and once its destruction begins (StepShred),
 	// no worker runs
 	Erasing   bool

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -46,6 +47,9 @@ type tenant struct {
 	Rows       int      `json:"rows,omitempty"`
 	Currencies []string `json:"currencies,omitempty"`
 
+	// classes of all environments that the tenant has ever had; the map is replaced, never modified
+	EnvironmentClasses manifest.EnvironmentClasses `json:"environment_classes,omitempty"`
+
 	Voters   []command.Replica `json:"voters,omitempty"` // voting replicas of the tenant's journal, sorted by node
 	Learners []command.Replica `json:"learners,omitempty"`
 }
@@ -84,6 +88,7 @@ func (t *tx) dropTenant(id bulkhead.TenantID) {
 	next := *rec
 	next.Deleted, next.Erasing = true, false
 	next.DataKey, next.ShareID = nil, nil
+	next.EnvironmentClasses = nil
 	next.clearPlacement()
 	t.storeTenantAndBumpRev(id, &next)
 	t.releaseGPUSlices(id, "")

@@ -71,7 +71,7 @@ func (v *View) Tenant(id bulkhead.TenantID) (Tenant, bool) {
 	}
 	return Tenant{
 		ID: id, Spec: *o.Object.Spec.(*manifest.Tenant), CreatedAt: o.Meta.CreatedAt, Rev: max(t.Rev, v.platformConfigRevision),
-		Suspended: t.Suspended, Erasing: t.Erasing,
+		Suspended: t.Suspended, Erasing: t.Erasing, EnvironmentClasses: t.EnvironmentClasses,
 		Epoch: t.Epoch, Node: t.Node, Assigned: t.Assigned, PublicKey: t.PublicKey,
 		DataKey: t.DataKey, ShareID: t.ShareID, Slot: t.Slot, LogGeneration: t.Log,
 		AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: t.TreeRoot, Frontier: t.Frontier,

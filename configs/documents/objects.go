@@ -3,10 +3,8 @@ package documents
 import (
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 
 	"go.yaml.in/yaml/v4"
@@ -80,41 +78,24 @@ func Read(name string, r io.Reader) ([]Document, error) {
 
 // manifestEnvelope holds the top-level fields of a manifest. Spec is decoded once the kind is known.
 type manifestEnvelope struct {
-	Kind     string   `json:"kind"`
-	Metadata metadata `json:"metadata"`
-	Spec     Raw      `json:"spec"`
-}
-
-type metadata struct {
-	Name    string `json:"name"`
-	Tenant  string `json:"tenant,omitempty"`
-	Project string `json:"project,omitempty"`
-	// Revision is the version of the stored object that this document is based on, as a decimal string.
-	Revision string `json:"revision,omitempty"`
+	Kind     string            `json:"kind"`
+	Metadata manifest.Metadata `json:"metadata"`
+	Spec     Raw               `json:"spec"`
 }
 
 // decodeDocument decodes and validates the object in one YAML document.
 func decodeDocument(d *Doc) (manifest.Object, Errors) {
 	var env manifestEnvelope
 	errs := d.Decode(&env)
-	ref := manifest.Ref{
-		Kind:    manifest.Kind(env.Kind),
-		Tenant:  bulkhead.TenantID(env.Metadata.Tenant),
-		Project: env.Metadata.Project,
-		Name:    env.Metadata.Name,
+	o, err := manifest.NewObject(manifest.Kind(env.Kind), env.Metadata)
+	if err != nil {
+		errs = append(errs, d.At("metadata.revision", "must be the number that bulkhead get printed, or be omitted"))
 	}
-	o := manifest.Object{Ref: ref, Spec: ref.Kind.NewSpec()}
-	if r := env.Metadata.Revision; r != "" {
-		var err error
-		if o.Revision, err = strconv.ParseUint(r, 10, 64); err != nil {
-			errs = append(errs, d.At("metadata.revision", "must be the number that bulkhead get printed, or be omitted"))
-		}
-	}
+	o.Spec = o.Kind.NewSpec()
 	if o.Spec == nil {
 		return o, append(errs, d.At("kind", unknownKindMessage(env.Kind)))
 	}
 	errs = append(errs, d.Part("spec", o.Spec)...)
-	manifest.NormalizeEnvironments(o.Spec)
 	if b, ok := o.Spec.(*manifest.PriceBook); ok && b.Prices == nil {
 		b.Prices = []manifest.Price{} // null and [] would be stored as different specs
 	}
@@ -124,8 +105,8 @@ func decodeDocument(d *Doc) (manifest.Object, Errors) {
 	for _, p := range o.Check() {
 		errs = append(errs, d.At(p.Field, p.Reason))
 	}
-	if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {
-		errs = append(errs, checkCredentialSource(d, p.Credential)...)
+	if holder, ok := o.Spec.(manifest.CredentialHolder); ok && holder.Secret() != nil {
+		errs = append(errs, checkCredentialSource(d, holder.Secret())...)
 	}
 	return o, errs
 }
@@ -142,7 +123,7 @@ func unknownKindMessage(kind string) string {
 	if kind == "" {
 		return "is missing; use one of " + formatKnownManifestKinds()
 	}
-	return fmt.Sprintf("%.40q is not a known kind; use one of %s", kind, formatKnownManifestKinds())
+	return fmt.Sprintf("unknown kind %.40q; use one of %s", kind, formatKnownManifestKinds())
 }
 
 func formatKnownManifestKinds() string {

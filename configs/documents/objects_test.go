@@ -131,7 +131,7 @@ func TestInvalidManifestErrorsHaveLineAndReason(t *testing.T) {
 		{"tenant in tenant", "kind: Tenant\nmetadata: {name: a, tenant: b}\nspec: {owner: a@b, cost_center: CC-1}\n", "x.yaml:2: metadata.tenant: is not allowed for kind Tenant"},
 		{"project without tenant", "kind: Project\nmetadata: {name: a}\nspec: {environments: {prod: {}}}\n", "x.yaml:2: metadata.tenant: is missing"},
 		{"no environment", "kind: Project\nmetadata: {name: a, tenant: b}\nspec: {environments: {}}\n", "x.yaml:3: spec.environments: is missing; specify at least one of prod, test, sandbox"},
-		{"environment", "kind: Project\nmetadata: {name: a, tenant: b}\nspec:\n  environments:\n    live: {}\n", "x.yaml:5: spec.environments.live: is not an environment; use one of prod, test, sandbox"},
+		{"environment", "kind: Project\nmetadata: {name: a, tenant: b}\nspec:\n  environments:\n    live: {}\n", "x.yaml:5: spec.environments.live.class: is missing; set the class of environment \"live\" to prod, test or sandbox"},
 		{"model twice", "kind: Project\nmetadata: {name: a, tenant: b}\nspec: {environments: {prod: {models: [m, m]}}}\n", `x.yaml:3: spec.environments.prod.models[1]: model "m" is listed twice`},
 		{"priority", "kind: ServiceAccount\nmetadata: {name: a, tenant: b, project: c}\nspec: {owner: a@b, priority: 11}\n", "x.yaml:3: spec.priority: must be between -10 and 10"},
 		{"no targets", "kind: Route\nmetadata: {name: a}\nspec: {targets: []}\n", "x.yaml:3: spec.targets: must have 1 to 16 targets"},

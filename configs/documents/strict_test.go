@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
 type sampleDocument struct {
@@ -222,24 +221,5 @@ func TestErrorsDoNotRevealSecrets(t *testing.T) {
 		if !ok || strings.Contains(errs.Error()+errs.Explain(), "canary77") {
 			t.Errorf("%s\n%v\n%s", text, err, errs.Explain())
 		}
-	}
-}
-
-// dev is an alias of sandbox, and staging is an alias of test.
-func TestEnvironmentAliasesAreNormalized(t *testing.T) {
-	const project = "kind: Project\nmetadata: {name: web, tenant: acme}\nspec: {environments: {%s}}\n"
-	objects, err := Objects("x.yaml", strings.NewReader(strings.Replace(project, "%s", "prod: {}, staging: {log: usage}, dev: {}", 1)+
-		"---\nkind: Policy\nmetadata: {name: p}\nspec: {personal_keys: false, environments: [staging, prod]}\n"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := objects[0].Spec.(*manifest.Project); got.Summary() != "prod test sandbox" || got.Environments["test"].Log != "usage" {
-		t.Errorf("%+v", got)
-	}
-	if got := objects[1].Spec.Summary(); got != "for test prod" {
-		t.Error(got)
-	}
-	if _, err := Objects("x.yaml", strings.NewReader(strings.Replace(project, "%s", "dev: {}, sandbox: {}", 1))); err == nil {
-		t.Error("one environment under two names is accepted")
 	}
 }

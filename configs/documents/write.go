@@ -84,23 +84,6 @@ func Write(w io.Writer, objects []manifest.Object) error {
 	return nil
 }
 
-// Form holds a manifest object with its fields arranged as users write them in a YAML file, ready to be
-// marshaled.
-type Form struct {
-	Kind     manifest.Kind `json:"kind"`
-	Metadata metadata      `json:"metadata"`
-	Spec     manifest.Spec `json:"spec"`
-}
-
-// FormOf arranges the fields of a manifest object as users write them in a YAML file.
-func FormOf(o manifest.Object) Form {
-	m := metadata{Name: o.Name, Tenant: string(o.Tenant), Project: o.Project}
-	if o.Revision != 0 {
-		m.Revision = strconv.FormatUint(o.Revision, 10)
-	}
-	return Form{o.Kind, m, o.Spec}
-}
-
 func encodeObject(o manifest.Object) ([]byte, error) {
 	credential := ""
 	if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
@@ -114,7 +97,7 @@ func encodeObject(o manifest.Object) ([]byte, error) {
 	if o.Spec == nil {
 		return nil, fmt.Errorf("encode %s: it has no spec of its kind", o.Ref)
 	}
-	text, err := Marshal(FormOf(o))
+	text, err := Marshal(o)
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", o.Ref, err)
 	}

@@ -58,8 +58,11 @@ func (rule *AlertRule) WithSecret(c *Credential) Spec {
 }
 
 func (rule *AlertRule) check(c *objectChecker) {
-	if len(rule.Rules) > maxNameListLength || len(rule.To) > maxNameListLength {
-		c.addProblem("spec.rules", fmt.Sprintf("more than %d names", maxNameListLength))
+	if len(rule.Rules) > maxNameListLength {
+		c.addProblem("spec.rules", tooManyMessage(len(rule.Rules), maxNameListLength, "rules"))
+	}
+	if len(rule.To) > maxNameListLength {
+		c.addProblem("spec.to", tooManyMessage(len(rule.To), maxNameListLength, "recipients"))
 	}
 	if !slices.Contains([]int{0, 50, 80, 95, 100}, rule.Percent) {
 		c.addProblem("spec.percent", "must be 50, 80, 95 or 100")
@@ -71,7 +74,7 @@ func (rule *AlertRule) check(c *objectChecker) {
 		c.addProblem("spec.action", "must be notify, throttle or suspend")
 	}
 	if (rule.Limits != nil) != (rule.Action == ActionThrottle) {
-		c.addProblem("spec.limits", "must be set if and only if the action is throttle")
+		c.addProblem("spec.limits", "is required with the action throttle, and not allowed with other actions")
 	}
 	if rule.Action != "" && rule.Action != ActionNotify && len(rule.Rules) == 0 {
 		c.addProblem("spec.rules", "is missing; list the rules that should "+rule.Action+" a tenant")
@@ -87,7 +90,7 @@ func (rule *AlertRule) checkDestination(c *objectChecker) {
 	switch {
 	case rule.Format == "" && rule.URL == "" && rule.From == "" && rule.To == nil && rule.Credential == nil:
 		if rule.Action == "" || rule.Action == ActionNotify {
-			c.addProblem("spec.format", "is missing; without it the rule has no effect")
+			c.addProblem("spec.format", "is missing; use webhook, slack, alertmanager or mail")
 		}
 	case rule.Format == FormatMail:
 		if err != nil || u.Scheme != "smtp" || u.Hostname() == "" || u.User != nil {
@@ -108,9 +111,7 @@ func (rule *AlertRule) checkDestination(c *objectChecker) {
 }
 
 func (rule *AlertRule) checkReferences(c *referenceChecker, from Ref) {
-	if rule.Credential != nil && len(rule.Credential.Sealed) == 0 {
-		c.addProblem(from, "spec.credential", "is not sealed to this cluster")
-	}
+	c.checkCredentialIsSealed(from, rule.Credential)
 }
 
 // SigningKey decodes a Standard Webhooks secret: "whsec_" followed by 24 to 64 bytes in base64.

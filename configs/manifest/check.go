@@ -8,6 +8,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
+// Hints that tell users which names are accepted.
+const (
+	// NameHint describes the names that bulkhead.ValidName accepts.
+	NameHint      = "use 1 to 63 lowercase letters, digits and hyphens, without a hyphen at either end, such as data-science"
+	modelNameHint = "use 1 to 128 bytes of printable characters, without quotes, backslashes, angle brackets or surrounding spaces"
+)
+
 // Problem is a validation error or warning about one field of an object.
 type Problem struct {
 	Ref    Ref    `json:"ref"`
@@ -29,7 +36,7 @@ func Check(objects []Object) []Problem {
 	for _, o := range objects {
 		c.problems = append(c.problems, o.Check()...)
 		if c.knownRefs[o.Ref] {
-			c.addProblem(o.Ref, "metadata.name", "appears twice in the set")
+			c.addProblem(o.Ref, "metadata.name", "is defined more than once")
 		}
 		c.knownRefs[o.Ref] = true
 	}
@@ -94,7 +101,7 @@ func (o Object) Check() []Problem {
 	c := objectChecker{ref: o.Ref}
 	c.checkNameTenantAndProject()
 	if !o.hasValidSpec() {
-		c.addProblem("spec", "must be exactly one spec of kind "+string(o.Kind))
+		c.addProblem("spec", "is missing or does not belong to kind "+string(o.Kind))
 		return c.problems
 	}
 	o.Spec.check(&c)
@@ -116,12 +123,11 @@ func (c *objectChecker) addProblem(field, reason string) {
 func (c *objectChecker) checkNameTenantAndProject() {
 	switch c.ref.Kind {
 	case KindRoute:
-		c.checkName("metadata.name", c.ref.Name, bulkhead.ValidModel,
-			"use 1 to 128 bytes of printable characters, without quotes, backslashes, angle brackets or surrounding spaces")
+		c.checkName("metadata.name", c.ref.Name, bulkhead.ValidModel, modelNameHint)
 	case KindWeights:
 		c.checkName("metadata.name", c.ref.Name, ValidWeights, weightsNameHint)
 	default:
-		c.checkName("metadata.name", c.ref.Name, bulkhead.ValidName, "use a DNS label: 1 to 63 characters of a-z, 0-9 and inner hyphens")
+		c.checkName("metadata.name", c.ref.Name, bulkhead.ValidName, NameHint)
 	}
 
 	scope := c.ref.Kind.Scope()
@@ -135,7 +141,7 @@ func (c *objectChecker) checkName(field, s string, valid func(string) bool, hint
 	case s == "":
 		c.addProblem(field, "is missing")
 	case !valid(s):
-		c.addProblem(field, fmt.Sprintf("%.80q is not a valid name: %s", s, hint))
+		c.addProblem(field, fmt.Sprintf("%.80q is not a valid name; %s", s, hint))
 	}
 }
 
@@ -145,8 +151,8 @@ func (c *objectChecker) checkTenantOrProjectName(field, s string, required, allo
 	case s == "" && required:
 		c.addProblem(field, "is missing")
 	case s != "" && !allowed:
-		c.addProblem(field, fmt.Sprintf("is not allowed for kind %s", c.ref.Kind))
+		c.addProblem(field, fmt.Sprintf("is not allowed for kind %s; remove it", c.ref.Kind))
 	case s != "" && !bulkhead.ValidName(s):
-		c.addProblem(field, fmt.Sprintf("%.80q is not a valid name", s))
+		c.addProblem(field, fmt.Sprintf("%.80q is not a valid name; %s", s, NameHint))
 	}
 }

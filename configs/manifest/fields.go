@@ -15,6 +15,11 @@ import (
 // maxCostCenterOrServiceNameLength is the maximum length of a cost center or service name, in characters.
 const maxCostCenterOrServiceNameLength = 64
 
+// tooManyMessage returns the message for a list or map with more than limit elements. noun names them in the plural.
+func tooManyMessage(count, limit int, noun string) string {
+	return fmt.Sprintf("has %d %s; at most %d are allowed", count, noun, limit)
+}
+
 // checkText validates human-readable text. It rejects control, zero-width and direction characters
 // and unnormalized Unicode, all of which could make one name look like another.
 func (c *objectChecker) checkText(field, s string, runes int) {
@@ -24,12 +29,12 @@ func (c *objectChecker) checkText(field, s string, runes int) {
 	}
 	for _, r := range s {
 		if !unicode.IsPrint(r) {
-			c.addProblem(field, fmt.Sprintf("character %U is not printable", r))
+			c.addProblem(field, fmt.Sprintf("contains the unprintable character %U; remove it", r))
 			return
 		}
 	}
 	if !norm.NFC.IsNormalString(s) {
-		c.addProblem(field, "is not in Unicode normalization form C")
+		c.addProblem(field, "must be in Unicode normalization form C (NFC)")
 	}
 }
 

@@ -57,12 +57,12 @@ func (p *Policy) checkGuardrails(c *objectChecker) {
 	c.checkEnumList("spec.languages", p.Languages, Languages(), "is not a supported language")
 	for i, name := range p.ServiceAccounts {
 		if !bulkhead.ValidName(name) {
-			c.addProblem(fmt.Sprintf("spec.service_accounts[%d]", i), fmt.Sprintf("%.80q is not a valid name", name))
+			c.addProblem(fmt.Sprintf("spec.service_accounts[%d]", i), fmt.Sprintf("%.80q is not a valid name; %s", name, NameHint))
 		}
 	}
 	if len(p.ServiceAccounts) > 0 && p.hasEnvironmentWideRestrictions() {
-		c.addProblem("spec.service_accounts", "limits, personal_keys, required_tags, max_key_life, log_content, retentions and profile "+
-			"apply to whole environments; move them to another policy")
+		c.addProblem("spec.service_accounts", "cannot be combined with limits, personal_keys, required_tags, max_key_life, log_content, "+
+			"log_retention, content_retention or profile, which apply to whole environments; move them to another policy")
 	}
 	if e := p.Check; e != nil {
 		c.checkText("spec.check.model", e.Model, 128)

@@ -17,7 +17,7 @@ const maxSystemPromptBytes = 16 << 10
 // Instructions is a system prompt that the gateway puts before the messages of a project's requests.
 type Instructions struct {
 	Version      int               `json:"version" doc:"Version number that is logged with every request that received the text. Increase it when the text changes."`
-	Environments []string          `json:"environments,omitempty" doc:"Environments whose requests receive the text. Default: all."`
+	Environments []string          `json:"environments,omitempty" doc:"Names of the environments whose requests receive the text. prod, test and sandbox select every environment of that class. Default: all."`
 	Text         string            `json:"text" doc:"The system prompt. {{tenant}}, {{project}}, {{environment}}, {{service}} and {{owner}} are replaced with the values of the request's API key."`
 	Terms        map[string]string `json:"terms,omitempty" doc:"Preferred terminology: maps a common word to the word that the model should use instead."`
 }
@@ -35,7 +35,7 @@ func (i *Instructions) check(c *objectChecker) {
 	if i.Version < 1 {
 		c.addProblem("spec.version", "must be 1 or more")
 	}
-	c.checkEnumList("spec.environments", i.Environments, environments(), "is not an environment")
+	c.checkEnvironmentSelectors(i.Environments)
 	if i.Text == "" && len(i.Terms) == 0 {
 		c.addProblem("spec.text", "is missing")
 	}

@@ -3,7 +3,6 @@ package manifest
 import (
 	"math"
 	"reflect"
-	"slices"
 	"strings"
 	"unicode"
 )
@@ -41,7 +40,7 @@ const (
 
 // Spec is the kind-specific content of an object. It is a pointer to a struct whose json tags
 // give the manifest's field names and whose doc tags give their documentation. A Spec that refers
-// to other objects also implements referrer.
+// to other objects also implements specWithReferences.
 type Spec interface {
 	// Summary describes the object in a few words, for listings.
 	Summary() string
@@ -66,7 +65,7 @@ var kindTable = []struct {
 	spec  Spec   // a nil pointer of the spec's type
 	doc   string // description for the manifest reference, in Markdown
 }{
-	{KindTenant, PlatformScope, 1, (*Tenant)(nil), "A team: the unit of isolation, access and accounting. " +
+	{KindTenant, PlatformScope, 1, (*Tenant)(nil), "The unit of isolation, access and accounting, usually one team. " +
 		"A tenant that has data can only be deleted with `bulkhead tenant delete`, which records the requester and certifies the erasure."},
 	{KindPlugin, PlatformScope, 1, (*Plugin)(nil), "A provider adapter that runs as a plugin, registered with `bulkhead plugin add`."},
 	{KindProvider, PlatformOrTenantScope, 1, (*Provider)(nil), "An upstream service. Without `tenant`, it is available to all tenants."},
@@ -78,7 +77,7 @@ var kindTable = []struct {
 		"Routes and prices refer to it like a provider."},
 	{KindRoute, PlatformOrTenantScope, 1, (*Route)(nil), "Maps a model name that clients use to provider models. " +
 		"Without `tenant`, it is available to all tenants."},
-	{KindProject, TenantScope, 1, (*Project)(nil), "A product of a tenant, with its environments."},
+	{KindProject, TenantScope, 1, (*Project)(nil), "An application or product of a tenant, with its environments."},
 	{KindServiceAccount, ProjectScope, 1, (*ServiceAccount)(nil), "A bot, pipeline or integration. API keys belong to service accounts."},
 	{KindPriceBook, PlatformOrTenantScope, 1, (*PriceBook)(nil), "Prices of models, which override the catalog model by model. " +
 		"All price books take effect, and the one named `default` overrides the others. A tenant's cover only its own providers."},
@@ -145,7 +144,7 @@ func (k Kind) NewSpec() Spec {
 	return reflect.New(reflect.TypeOf(kindTable[k.index()].spec).Elem()).Interface().(Spec)
 }
 
-// SnakeCase returns the name of the kind as used in JSON and Terraform, such as price_book.
+// SnakeCase returns the name of the kind as used in Terraform, such as price_book.
 func (k Kind) SnakeCase() string {
 	var b strings.Builder
 	for i, r := range k {
@@ -170,19 +169,3 @@ func ParseKind(s string) (Kind, bool) {
 	}
 	return "", false
 }
-
-// objectJSONType is the struct type through which an Object is encoded as JSON. Its fields are those of
-// Ref, then the revision, then one spec field for each kind.
-var objectJSONType = func() reflect.Type {
-	revision, _ := reflect.TypeFor[Object]().FieldByName("Revision")
-	fields := append(slices.Collect(reflect.TypeFor[Ref]().Fields()), revision)
-	for _, row := range kindTable {
-		fields = append(fields, reflect.StructField{
-			Name: string(row.kind) + "Spec", Type: reflect.TypeOf(row.spec), Tag: reflect.StructTag(`json:"` + row.kind.SnakeCase() + `_spec,omitempty"`),
-		})
-	}
-	return reflect.StructOf(fields)
-}()
-
-// JSONForm returns a struct type with the same JSON encoding as Object, for generating schemas.
-func JSONForm() reflect.Type { return objectJSONType }

@@ -139,15 +139,11 @@ spec: {currency: EUR, prices: [{provider: own, model: m, per: 1, input: 0, outpu
 
 func TestCheckRejectsMalformedObjects(t *testing.T) {
 	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "a"}, Spec: &manifest.Tenant{Owner: "a@b", CostCenter: "CC-1"}}
-	var both manifest.Object
-	if err := json.Unmarshal([]byte(`{"kind":"Tenant","name":"a","tenant_spec":{"owner":"a@b","cost_center":"CC-1"},"route_spec":{"targets":[]}}`), &both); err != nil {
-		t.Fatal(err)
-	}
 	other := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindRoute, Name: "a"}, Spec: &manifest.Tenant{Owner: "a@b", CostCenter: "CC-1"}}
 	none := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "b"}}
 	unknown := manifest.Object{Ref: manifest.Ref{Kind: "Nope", Name: "b"}}
 	for name, set := range map[string][]manifest.Object{
-		"twice": {tenant, tenant}, "two specs": {both}, "other spec": {other}, "no spec": {none}, "unknown kind": {unknown},
+		"twice": {tenant, tenant}, "other spec": {other}, "no spec": {none}, "unknown kind": {unknown},
 	} {
 		if len(manifest.Check(set)) == 0 {
 			t.Errorf("%s: accepted", name)
@@ -247,19 +243,19 @@ func TestJSONEncodingOfManifestObjectsDoesNotChange(t *testing.T) {
 // UnknownFieldError method must report that those fields were dropped.
 func TestUnknownJSONFieldsAreReported(t *testing.T) {
 	for text, good := range map[string]bool{
-		`{"kind":"Route","name":"a","route_spec":{"targets":[]}}`:                       true,
-		`{"kind":"Route","name":"a","route_spec":{"targets":[],"later":1}}`:             false,
-		`{"kind":"Route","name":"a","route_spec":{"targets":[{"later":1}]}}`:            false,
-		`{"kind":"Route","name":"a","later":1,"route_spec":{"targets":[]}}`:             false,
-		`{"kind":"Later","name":"a","later_spec":{}}`:                                   false,
-		`{"kind":"Route","name":"a","route_spec":{"targets":[]},"later_spec":{"a":[]}}`: false,
+		`{"kind":"Route","metadata":{"name":"a"},"spec":{"targets":[]}}`:                   true,
+		`{"kind":"Route","metadata":{"name":"a"},"spec":{"targets":[],"later":1}}`:         false,
+		`{"kind":"Route","metadata":{"name":"a"},"spec":{"targets":[{"later":1}]}}`:        false,
+		`{"kind":"Route","metadata":{"name":"a"},"later":1,"spec":{"targets":[]}}`:         false,
+		`{"kind":"Later","metadata":{"name":"a"},"spec":{}}`:                               false,
+		`{"kind":"Route","metadata":{"name":"a"},"spec":{"targets":[]},"status":{"a":[]}}`: false,
 	} {
 		var o manifest.Object
 		if err := json.Unmarshal([]byte(text), &o); err != nil || o.Name != "a" || (o.UnknownFieldError() == nil) != good || (o.Spec == nil) != (o.Kind == "Later") {
 			t.Errorf("%s: %+v, %v", text, o, err)
 		}
 	}
-	for _, text := range []string{`{"kind":"Route","route_spec":{"targets":1}}`, `{"kind":1}`, `[]`} {
+	for _, text := range []string{`{"kind":"Route","spec":{"targets":1}}`, `{"kind":"Route","metadata":{"revision":"x"}}`, `{"kind":1}`, `[]`} {
 		if err := json.Unmarshal([]byte(text), new(manifest.Object)); err == nil {
 			t.Errorf("%s: accepted", text)
 		}

@@ -74,7 +74,7 @@ func (m *Masking) check(c *objectChecker, field string) {
 	c.checkEnumList(field+".detectors", m.Detectors, append(Detectors(), Injection), "is not a detector")
 	c.checkText(field+".message", m.Message, 300)
 	if len(m.Patterns) > maxMaskingPatterns || len(m.Words) > maxMaskingWords {
-		c.addProblem(field, fmt.Sprintf("more than %d patterns or %d words", maxMaskingPatterns, maxMaskingWords))
+		c.addProblem(field, fmt.Sprintf("may have at most %d patterns and %d words", maxMaskingPatterns, maxMaskingWords))
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.Patterns)) {

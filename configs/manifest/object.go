@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead"
 )
@@ -53,15 +54,15 @@ func CompareRefs(a, b Ref) int {
 	)
 }
 
-// Object is one document of desired state. Its JSON encoding has the fields of Ref plus a spec
-// field named after the kind: {"kind":"Route","name":"fast","route_spec":{...}}.
+// Object is one document of desired state. Its JSON encoding has the same shape as a manifest:
+// {"kind":"Route","metadata":{"name":"fast"},"spec":{...}}.
 type Object struct {
 	Ref
 	// Revision is the generation that the stored object had when it was read. If it is not 0,
 	// applying the object fails if the stored object has changed since. It is not stored.
-	Revision uint64 `json:"revision,omitempty"`
-	// Spec has the type that belongs to Kind. It is nil if the JSON did not contain exactly one
-	// spec of that kind, which Check reports as a problem.
+	Revision uint64
+	// Spec has the type that belongs to Kind. It is nil if the JSON had no spec or an unknown
+	// kind, which Check reports as a problem.
 	Spec Spec
 
 	unknownFieldErr error // set by UnmarshalJSON if it found an unknown field
@@ -77,50 +78,77 @@ func (o Object) hasValidSpec() bool {
 	return o.Spec != nil && o.Kind.Known() && reflect.TypeOf(o.Spec) == reflect.TypeOf(kindTable[o.Kind.index()].spec)
 }
 
+// Metadata is the part of a manifest that identifies the object within its kind.
+type Metadata struct {
+	Name     string `json:"name" doc:"Name of the object."`
+	Tenant   string `json:"tenant,omitempty" doc:"Tenant that owns the object. Omit it for an object of the platform."`
+	Project  string `json:"project,omitempty" doc:"Project that owns a ServiceAccount or Instructions."`
+	Revision string `json:"revision,omitempty" pattern:"^[0-9]{1,19}$" doc:"Version of the stored object, as a decimal string. If it is set, applying the object fails when the stored object has changed since."`
+}
+
+// objectJSON is the JSON form of an Object. S is the type of the spec.
+type objectJSON[S any] struct {
+	Kind     Kind     `json:"kind"`
+	Metadata Metadata `json:"metadata"`
+	Spec     S        `json:"spec"`
+}
+
+// NewObject returns an object without a spec. It fails only if the revision in metadata is not a number.
+func NewObject(kind Kind, metadata Metadata) (Object, error) {
+	o := Object{Ref: Ref{Kind: kind, Tenant: bulkhead.TenantID(metadata.Tenant), Project: metadata.Project, Name: metadata.Name}}
+	revision, err := strconv.ParseUint(cmp.Or(metadata.Revision, "0"), 10, 64)
+	if err != nil {
+		return o, fmt.Errorf("parse metadata.revision of %s: %w", o.Ref, err)
+	}
+	o.Revision = revision
+	return o, nil
+}
+
 // MarshalJSON implements json.Marshaler.
 func (o Object) MarshalJSON() ([]byte, error) {
-	form, ref := reflect.New(objectJSONType).Elem(), reflect.ValueOf(o.Ref)
-	for i := range ref.NumField() {
-		form.Field(i).Set(ref.Field(i))
+	form := objectJSON[Spec]{Kind: o.Kind, Metadata: Metadata{Name: o.Name, Tenant: string(o.Tenant), Project: o.Project}}
+	if o.Revision != 0 {
+		form.Metadata.Revision = strconv.FormatUint(o.Revision, 10)
 	}
 	if o.hasValidSpec() {
-		form.Field(ref.NumField() + 1 + o.Kind.index()).Set(reflect.ValueOf(o.Spec))
+		form.Spec = o.Spec
 	}
-	form.Field(ref.NumField()).SetUint(o.Revision)
-	return json.Marshal(form.Interface())
+	return json.Marshal(form)
 }
 
 // UnmarshalJSON implements json.Unmarshaler. It skips unknown fields; see UnknownFieldError.
 func (o *Object) UnmarshalJSON(text []byte) error {
-	*o = Object{}
-	form := reflect.New(objectJSONType)
+	var form objectJSON[*json.RawMessage]
+	unknownField, err := decodeLeniently(text, &form)
+	if err != nil {
+		return err
+	}
+	*o, err = NewObject(form.Kind, form.Metadata)
+	if err != nil {
+		return err
+	}
+
+	var unknownSpecField error
+	switch {
+	case !o.Kind.Known():
+		unknownSpecField = fmt.Errorf("unknown kind %.40q", o.Kind)
+	case form.Spec != nil:
+		o.Spec = o.Kind.NewSpec()
+		unknownSpecField, err = decodeLeniently(*form.Spec, o.Spec)
+	}
+	o.unknownFieldErr = cmp.Or(unknownField, unknownSpecField)
+	return err
+}
+
+// decodeLeniently decodes JSON into target. unknownField describes a field that it skipped, if there is one.
+func decodeLeniently(text []byte, target any) (unknownField, err error) {
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
-	o.unknownFieldErr = strict.Decode(form.Interface())
-	if o.unknownFieldErr != nil {
-		form.Elem().SetZero()
-		if err := json.Unmarshal(text, form.Interface()); err != nil {
-			return err
-		}
+	unknownField = strict.Decode(target)
+	if unknownField == nil {
+		return nil, nil
 	}
-	ref := reflect.ValueOf(&o.Ref).Elem()
-	specs := 0
-	for i := range form.Elem().NumField() {
-		field := form.Elem().Field(i)
-		switch {
-		case i < ref.NumField():
-			ref.Field(i).Set(field)
-		case i == ref.NumField():
-			o.Revision = field.Uint()
-		case !field.IsNil():
-			o.Spec = field.Interface().(Spec)
-			specs++
-		}
-	}
-	if specs != 1 || !o.hasValidSpec() {
-		o.Spec = nil
-	}
-	return nil
+	return unknownField, json.Unmarshal(text, target)
 }
 
 // Sort orders objects by CompareRefs.

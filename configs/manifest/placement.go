@@ -23,7 +23,7 @@ const (
 // deterministic: it describes the first invalid label in sorted order.
 func CheckLabels(labels map[string]string) error {
 	if len(labels) > maxNodeLabels {
-		return fmt.Errorf("more than %d labels", maxNodeLabels)
+		return fmt.Errorf("at most %d labels are allowed", maxNodeLabels)
 	}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		if name == "" || !validLabelText(name) {

@@ -22,7 +22,7 @@ const (
 // tenants. Every applicable policy must be satisfied, so adding a policy never allows more. An
 // empty list imposes no restriction.
 type Policy struct {
-	Environments []string `json:"environments,omitempty" doc:"Environments to whose requests and keys the policy applies. Default: all."`
+	Environments []string `json:"environments,omitempty" doc:"Environments to whose requests and keys the policy applies. prod, test and sandbox select every environment of that class. A tenant's policy can also list other environment names. Default: all."`
 	RequiredTags []string `json:"required_tags,omitempty" doc:"Tags that every request must have: owner, cost_center, service, feature or user."`
 	Models       []string `json:"models,omitempty" doc:"Allowed models. They do not need to have a route."`
 	Endpoints    []string `json:"endpoints,omitempty" doc:"Allowed endpoints, such as chat/completions."`
@@ -32,7 +32,7 @@ type Policy struct {
 	MaxLatency   string   `json:"max_latency,omitempty" doc:"Maximum time from the arrival of a request to the end of its response, such as 2s. The shortest value of all policies and the route applies."`
 	MaxTTFT      string   `json:"max_ttft,omitempty" doc:"Like max_latency, but measured to the first event of a stream."`
 	MaxPrompt    *int64   `json:"max_prompt,omitempty" doc:"Maximum prompt length in tokens, as estimated by the gateway. Longer prompts are rejected."`
-	Masking      *Masking `json:"masking,omitempty" doc:"Detection and masking of personal data and secrets in requests and responses."`
+	Masking      *Masking `json:"masking,omitempty" doc:"Detection and masking of personal data (PII) and secrets in requests and responses."`
 	Instructions string   `json:"instructions,omitempty" doc:"System prompt that is put before the client's messages. The platform's instructions come first, then the tenant's, then the project's Instructions."`
 	LogContent   string   `json:"log_content,omitempty" doc:"Upper bound for the log_content of environments: none, masked or full."`
 	Labels       *Labels  `json:"labels,omitempty" doc:"Marks responses as AI-generated."`
@@ -63,7 +63,7 @@ func (p *Policy) check(c *objectChecker) {
 		c.addProblem("spec", "restricts nothing; set required_tags, models, endpoints, limits, max_key_life, personal_keys, max_latency, "+
 			"max_ttft, max_prompt, masking, instructions, log_content, labels, profile, languages, check or a retention")
 	}
-	c.checkEnumList("spec.environments", p.Environments, environments(), "is not an environment")
+	c.checkEnvironmentSelectors(p.Environments)
 	c.checkRequiredTagNames("spec.required_tags", p.RequiredTags)
 	c.checkModels("spec.models", p.Models)
 	c.checkEndpoints("spec.endpoints", p.Endpoints)
@@ -82,22 +82,6 @@ func (p *Policy) check(c *objectChecker) {
 	c.checkOptionalDuration("spec.max_key_life", p.MaxKeyLife, minAPIKeyLifetime, maxAPIKeyLifetime)
 }
 
-// checkEnvironment validates the settings of one environment of a project.
-func (c *objectChecker) checkEnvironment(field string, e Environment) {
-	c.checkModels(field+".models", e.Models)
-	c.checkLimits(field+".limits", e.Limits)
-	c.checkRequiredTagNames(field+".required_tags", e.RequiredTags)
-	if e.Log != "" && e.Log != LogFull && e.Log != LogUsage {
-		c.addProblem(field+".log", fmt.Sprintf("%.40q is not a log mode; use %s or %s", e.Log, LogFull, LogUsage))
-	}
-	c.checkContentLoggingLevel(field+".log_content", e.LogContent)
-	c.checkRetention(field, e.LogRetention, e.ContentRetention)
-	if e.Launch != "" && e.Launch != LaunchRequired {
-		c.addProblem(field+".launch", `must be "`+LaunchRequired+`" or omitted`)
-	}
-	c.checkOptionalDuration(field+".max_key_life", e.MaxKeyLife, minAPIKeyLifetime, maxAPIKeyLifetime)
-}
-
 func (c *objectChecker) checkContentLoggingLevel(field, s string) {
 	if s != "" && !slices.Contains(logContentLevels(), s) {
 		c.addProblem(field, "must be one of "+strings.Join(logContentLevels(), ", "))
@@ -106,50 +90,15 @@ func (c *objectChecker) checkContentLoggingLevel(field, s string) {
 
 func (c *objectChecker) checkModels(field string, models []string) {
 	if len(models) > maxPolicyListLength {
-		c.addProblem(field, fmt.Sprintf("more than %d models", maxPolicyListLength))
+		c.addProblem(field, tooManyMessage(len(models), maxPolicyListLength, "models"))
 		return
 	}
 	for i, m := range models {
 		at := fmt.Sprintf("%s[%d]", field, i)
 		if !bulkhead.ValidModel(m) {
-			c.addProblem(at, fmt.Sprintf("%.80q is not a valid model name", m))
+			c.addProblem(at, fmt.Sprintf("%.80q is not a valid model name; %s", m, modelNameHint))
 		} else if slices.Contains(models[:i], m) {
 			c.addProblem(at, fmt.Sprintf("model %q is listed twice", m))
-		}
-	}
-}
-
-// environments returns the valid environment names.
-func environments() []string { return []string{"prod", "test", "sandbox"} }
-
-// environmentAliases maps alternative environment names to the canonical ones.
-var environmentAliases = map[string]string{"dev": "sandbox", "staging": "test"}
-
-// ParseEnvironment returns the canonical name of the environment s, which may be an alias.
-func ParseEnvironment(s string) (string, error) {
-	s = cmp.Or(environmentAliases[s], s)
-	if !slices.Contains(environments(), s) {
-		return "", fmt.Errorf("%.40q is not an environment; use prod, test (or staging) or sandbox (or dev)", s)
-	}
-	return s, nil
-}
-
-// NormalizeEnvironments replaces environment aliases, such as "dev", in a decoded spec with their canonical
-// names. If a project has both an alias and its canonical name, the alias is kept so that Check
-// rejects it.
-func NormalizeEnvironments(s Spec) {
-	switch s := s.(type) {
-	case *Project:
-		for alias, name := range environmentAliases {
-			e, ok := s.Environments[alias]
-			if _, twice := s.Environments[name]; ok && !twice {
-				s.Environments[name] = e
-				delete(s.Environments, alias)
-			}
-		}
-	case *Policy:
-		for i, name := range s.Environments {
-			s.Environments[i] = cmp.Or(environmentAliases[name], name)
 		}
 	}
 }
@@ -162,7 +111,7 @@ func (c *objectChecker) checkRequiredTagNames(field string, tags []string) {
 // completes the message about an unknown element.
 func (c *objectChecker) checkEnumList(field string, list, names []string, complaint string) {
 	if len(list) > maxPolicyListLength {
-		c.addProblem(field, fmt.Sprintf("more than %d entries", maxPolicyListLength))
+		c.addProblem(field, tooManyMessage(len(list), maxPolicyListLength, "entries"))
 		return
 	}
 	for i, s := range list {
@@ -179,7 +128,7 @@ func (c *objectChecker) checkEnumList(field string, list, names []string, compla
 // endpoints exist.
 func (c *objectChecker) checkEndpoints(field string, list []string) {
 	if len(list) > maxEndpointListLength {
-		c.addProblem(field, fmt.Sprintf("more than %d endpoints", maxEndpointListLength))
+		c.addProblem(field, tooManyMessage(len(list), maxEndpointListLength, "endpoints"))
 		return
 	}
 	for i, e := range list {

@@ -115,7 +115,7 @@ func TestInvalidPoliciesAreRejected(t *testing.T) {
 	for in, want := range map[string]string{
 		policy(``):                                    nothing,
 		policy(`environments: [prod]`):                nothing,
-		policy(`environments: [live], models: [m]`):   `x.yaml:3: spec.environments[0]: "live" is not an environment; use one of prod, test, sandbox`,
+		policy(`environments: [live], models: [m]`):   `x.yaml:3: spec.environments[0]: "live" is not a class; a platform policy selects environments by class: use prod, test or sandbox`,
 		policy(`required_tags: [team]`):               `x.yaml:3: spec.required_tags[0]: "team" is not a tag; use one of owner, cost_center, service, feature, user`,
 		policy(`required_tags: [user, user]`):         `x.yaml:3: spec.required_tags[1]: "user" is listed twice`,
 		policy(`models: ["a<b"]`):                     `x.yaml:3: spec.models[0]: "a<b" is not a valid model name`,
@@ -149,27 +149,27 @@ func TestEnvironmentSettingsCombineDefaultsWithPolicyRestrictions(t *testing.T) 
 		policies []*manifest.Policy
 		want     manifest.Settings
 	}{
-		{"prod", manifest.Environment{}, nil, manifest.Settings{"prod", manifest.LogFull, false, 0, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
-		{"test", manifest.Environment{}, nil, manifest.Settings{"test", manifest.LogFull, true, 0, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
-		{"sandbox", manifest.Environment{}, nil, manifest.Settings{"sandbox", manifest.LogUsage, true, 0, month, []string{"owner"}, manifest.ContentNone}},
-		{"nothing known", manifest.Environment{}, nil, manifest.Settings{"nothing known", manifest.LogFull, false, 0, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
+		{"prod", manifest.Environment{}, nil, manifest.Settings{"prod", "prod", manifest.LogFull, false, 0, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
+		{"test", manifest.Environment{}, nil, manifest.Settings{"test", "test", manifest.LogFull, true, 0, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
+		{"sandbox", manifest.Environment{}, nil, manifest.Settings{"sandbox", "sandbox", manifest.LogUsage, true, 0, month, []string{"owner"}, manifest.ContentNone}},
+		{"nothing known", manifest.Environment{}, nil, manifest.Settings{"nothing known", "prod", manifest.LogFull, false, 0, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
 		{"prod", manifest.Environment{Log: manifest.LogUsage, PersonalKeys: new(true), MaxKeyLife: "1h", RequiredTags: []string{"user", "owner"}}, nil,
-			manifest.Settings{"prod", manifest.LogUsage, true, time.Hour, time.Hour, []string{"owner", "cost_center", "service", "user"}, manifest.ContentNone}},
-		{"test", manifest.Environment{MaxKeyLife: "9000h"}, nil, manifest.Settings{"test", manifest.LogFull, true, 9000 * time.Hour, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
+			manifest.Settings{"prod", "prod", manifest.LogUsage, true, time.Hour, time.Hour, []string{"owner", "cost_center", "service", "user"}, manifest.ContentNone}},
+		{"test", manifest.Environment{MaxKeyLife: "9000h"}, nil, manifest.Settings{"test", "test", manifest.LogFull, true, 9000 * time.Hour, month, []string{"owner", "cost_center", "service"}, manifest.ContentNone}},
 		{"sandbox", manifest.Environment{MaxKeyLife: "2h"}, []*manifest.Policy{
 			{MaxKeyLife: "1h", RequiredTags: []string{"feature"}},
 			{MaxKeyLife: "3h", PersonalKeys: new(true)},
 			{Environments: []string{"prod"}, MaxKeyLife: "1m", PersonalKeys: new(false), RequiredTags: []string{"user"}},
-		}, manifest.Settings{"sandbox", manifest.LogUsage, true, time.Hour, time.Hour, []string{"owner", "feature"}, manifest.ContentNone}},
+		}, manifest.Settings{"sandbox", "sandbox", manifest.LogUsage, true, time.Hour, time.Hour, []string{"owner", "feature"}, manifest.ContentNone}},
 		{"sandbox", manifest.Environment{PersonalKeys: new(true)}, []*manifest.Policy{{PersonalKeys: new(false)}, {PersonalKeys: new(true)}},
-			manifest.Settings{"sandbox", manifest.LogUsage, false, 0, month, []string{"owner"}, manifest.ContentNone}},
-		{"sandbox", manifest.Environment{PersonalKeys: new(false)}, []*manifest.Policy{{PersonalKeys: new(true)}}, manifest.Settings{"sandbox", manifest.LogUsage, false, 0, month, []string{"owner"}, manifest.ContentNone}},
-		{"sandbox", manifest.Environment{MaxKeyLife: "?"}, nil, manifest.Settings{"sandbox", manifest.LogUsage, true, 1, 1, []string{"owner"}, manifest.ContentNone}},
+			manifest.Settings{"sandbox", "sandbox", manifest.LogUsage, false, 0, month, []string{"owner"}, manifest.ContentNone}},
+		{"sandbox", manifest.Environment{PersonalKeys: new(false)}, []*manifest.Policy{{PersonalKeys: new(true)}}, manifest.Settings{"sandbox", "sandbox", manifest.LogUsage, false, 0, month, []string{"owner"}, manifest.ContentNone}},
+		{"sandbox", manifest.Environment{MaxKeyLife: "?"}, nil, manifest.Settings{"sandbox", "sandbox", manifest.LogUsage, true, 1, 1, []string{"owner"}, manifest.ContentNone}},
 	} {
 		got := c.env.Effective(c.name).WithPolicies(c.policies...)
 		tags := slices.Equal(got.RequiredTags, c.want.RequiredTags)
 		got.RequiredTags, c.want.RequiredTags = nil, nil
-		if !tags || got.Env != c.want.Env || got.Log != c.want.Log || got.PersonalKeys != c.want.PersonalKeys ||
+		if !tags || got.Env != c.want.Env || got.Class != c.want.Class || got.Log != c.want.Log || got.PersonalKeys != c.want.PersonalKeys ||
 			got.MaxKeyLife != c.want.MaxKeyLife || got.MaxPersonalLife != c.want.MaxPersonalLife {
 			t.Errorf("%s %+v: got %+v, want %+v", c.name, c.env, got, c.want)
 		}

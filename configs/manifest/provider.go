@@ -26,13 +26,13 @@ type Provider struct {
 	Plugin       bool              `json:"plugin,omitempty" doc:"Runs the adapter as a plugin process even if it is built in."`
 	BaseURL      string            `json:"base_url,omitempty" doc:"An http or https URL. The echo adapter does not need one."`
 	AllowPrivate bool              `json:"allow_private,omitempty" doc:"Allow loopback and private addresses."`
-	Credential   *Credential       `json:"credential,omitempty" doc:"The provider's credential. The CLI reads it and seals it to the cluster."`
+	Credential   *Credential       `json:"credential,omitempty" doc:"The provider's API key or other credential. It is stored encrypted and never returned."`
 	Auth         string            `json:"auth,omitempty" doc:"Type of the credential. aws: ID:SECRET[:TOKEN] or the JSON output of aws configure export-credentials, used to sign requests. google: the JSON key of a service account. entra: JSON with tenant_id, client_id and client_secret. certificate: a PEM client certificate and its key, optionally preceded by a line with an API key. Default: an API key. To use several keys of one account, put each on its own line."`
 	Proxy        string            `json:"proxy,omitempty" doc:"Name of a forward proxy in the node configuration, or direct. Default: the node's egress.proxy."`
 	CA           string            `json:"ca,omitempty" doc:"PEM root certificates for verifying the provider's certificate, instead of the system's roots."`
 	ServerName   string            `json:"server_name,omitempty" doc:"Expected name in the provider's certificate. Default: the host of base_url."`
 	Timeout      string            `json:"timeout,omitempty" doc:"Maximum time without data from the provider. Default: 10m for non-streaming responses and 2m for streams."`
-	Options      map[string]string `json:"options,omitempty" doc:"Options of the adapter."`
+	Options      map[string]string `json:"options,omitempty" doc:"Settings of the adapter, such as region for bedrock. The provider's page in docs/providers lists them."`
 	Models       []string          `json:"models,omitempty" doc:"Models of the provider that clients can use without a route. Default: the models of the preset."`
 	RoutesOnly   bool              `json:"routes_only,omitempty" doc:"Do not offer the models of the preset. Clients then reach the provider only through routes, which still use the catalog's prices and context windows."`
 	Free         bool              `json:"free,omitempty" doc:"Every model costs 0 unless a price book has a price for it, and the catalog's prices do not apply. Use it for a self-hosted server, so that budgets do not reject its models as unpriced."`
@@ -69,21 +69,6 @@ const (
 	AuthCertificate = "certificate"
 )
 
-// CredentialHolder is a Spec that can have a credential.
-type CredentialHolder interface {
-	Spec
-	Secret() *Credential           // returns nil if there is no credential
-	WithSecret(c *Credential) Spec // returns a copy of the spec with the credential c
-}
-
-// Credential is a secret of a provider or an alert rule. In a manifest, Env or File tells the CLI
-// where to read it. The CLI encrypts the secret with the cluster's public key and sends only Sealed.
-type Credential struct {
-	Env    string `json:"-" yaml:"env" doc:"Name of an environment variable of \x60bulkhead apply\x60 that contains the secret."`
-	File   string `json:"-" yaml:"file" doc:"Path of a file that contains the secret, instead of env."`
-	Sealed []byte `json:"sealed,omitempty" yaml:"-"`
-}
-
 // Summary describes the object in a few words for listings. It implements Spec.
 func (p *Provider) Summary() string {
 	return strings.Join(strings.Fields(p.Preset+" "+p.Adapter+" "+p.BaseURL), " ")
@@ -99,7 +84,7 @@ func (p *Provider) check(c *objectChecker) {
 		c.addProblem("spec.base_url", "is missing; it can be omitted only for presets and the echo adapter")
 	}
 	if len(p.Models) > maxNameListLength {
-		c.addProblem("spec.models", fmt.Sprintf("more than %d models", maxNameListLength))
+		c.addProblem("spec.models", tooManyMessage(len(p.Models), maxNameListLength, "models"))
 	}
 	if p.RoutesOnly && len(p.Models) > 0 {
 		c.addProblem("spec.routes_only", "cannot be combined with models")
@@ -115,7 +100,7 @@ func (p *Provider) check(c *objectChecker) {
 	p.checkConnection(c)
 
 	if len(p.Options) > maxProviderOptions {
-		c.addProblem("spec.options", fmt.Sprintf("more than %d options", maxProviderOptions))
+		c.addProblem("spec.options", tooManyMessage(len(p.Options), maxProviderOptions, "options"))
 	}
 	for k, v := range p.Options {
 		if len(k) == 0 || len(k) > 64 || len(v) > 1024 {
@@ -153,12 +138,6 @@ func (p *Provider) WithSecret(c *Credential) Spec {
 	return &next
 }
 
-func (c *objectChecker) checkCredential(s *Credential) {
-	if s != nil && len(s.Sealed) > MaxSealed {
-		c.addProblem("spec.credential", fmt.Sprintf("larger than %d bytes", MaxSealed))
-	}
-}
-
 func (c *objectChecker) checkBaseURL(field, s string) {
 	u, err := url.Parse(s)
 	switch {
@@ -186,11 +165,9 @@ func (p *Provider) checkReferences(c *referenceChecker, from Ref) {
 	// If no adapter is named, the provider's preset supplies one, and that is always built in.
 	needsPlugin := p.Plugin || (p.Adapter != "" && !LinkedIn(p.Adapter))
 	if needsPlugin && !c.knownRefs[Ref{Kind: KindPlugin, Name: p.Adapter}] {
-		c.addProblem(from, "spec.adapter", fmt.Sprintf("no plugin %q is registered (see bulkhead plugin add)", p.Adapter))
+		c.addProblem(from, "spec.adapter", fmt.Sprintf("plugin %q is not registered; register it with bulkhead plugin add", p.Adapter))
 	}
-	if p.Credential != nil && len(p.Credential.Sealed) == 0 {
-		c.addProblem(from, "spec.credential", "is not sealed to this cluster")
-	}
+	c.checkCredentialIsSealed(from, p.Credential)
 }
 
 // builtinAdapters lists the adapters that are built into the worker. It is read-only.

@@ -118,7 +118,7 @@ func validRoutePermission(name, value string) bool {
 // message.
 func (c *objectChecker) checkRouteMapField(field string, m map[string]string, valid func(k, v string) bool, requirement string) {
 	if len(m) > maxEntriesPerRouteMapField {
-		c.addProblem(field, fmt.Sprintf("more than %d entries", maxEntriesPerRouteMapField))
+		c.addProblem(field, tooManyMessage(len(m), maxEntriesPerRouteMapField, "entries"))
 	}
 	for k, v := range m {
 		if k == "" || len(k) > 64 || !valid(k, v) {

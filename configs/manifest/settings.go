@@ -46,6 +46,7 @@ const DefaultPersonalLife = 30 * 24 * time.Hour
 // Settings holds the effective settings of an environment, with defaults applied.
 type Settings struct {
 	Env             string
+	Class           Class
 	Log             string        // how much metadata the request log keeps: LogFull or LogUsage
 	PersonalKeys    bool          // whether users may create API keys for their own use
 	MaxKeyLife      time.Duration // maximum lifetime of any key; 0 means unlimited
@@ -54,18 +55,19 @@ type Settings struct {
 	Content         string        // logging of prompts and responses: ContentNone, ContentMasked or ContentFull
 }
 
-// Effective returns the settings of the environment with the given name, using that name's defaults
-// for omitted fields. prod logs everything and forbids personal keys. test allows personal keys.
+// Effective returns the settings of the environment with the given name, using the defaults of its
+// class for omitted fields. prod logs everything and forbids personal keys. test allows personal keys.
 // sandbox also logs less and requires only the owner tag. Configured tags add to the default tags.
 //
-// Invalid input, which Check rejects, gets the strictest treatment: an unknown name is treated as
+// Invalid input, which Check rejects, gets the strictest treatment: a missing class is treated as
 // prod, and an invalid duration as the shortest possible one.
 func (e Environment) Effective(name string) Settings {
+	class := e.ClassFor(name)
 	s := Settings{
-		Env: name, Log: LogFull, Content: cmp.Or(e.LogContent, ContentNone), PersonalKeys: name == "test" || name == "sandbox",
+		Env: name, Class: class, Log: LogFull, Content: cmp.Or(e.LogContent, ContentNone), PersonalKeys: class != ClassProd,
 		MaxPersonalLife: DefaultPersonalLife, RequiredTags: []string{TagOwner},
 	}
-	if name == "sandbox" {
+	if class == ClassSandbox {
 		s.Log = LogUsage
 	} else {
 		s.RequiredTags = append(s.RequiredTags, TagCostCenter, TagService)
@@ -83,7 +85,7 @@ func (e Environment) Effective(name string) Settings {
 func (s Settings) WithPolicies(policies ...*Policy) Settings {
 	s.RequiredTags = slices.Clone(s.RequiredTags)
 	for _, p := range policies {
-		if !p.Applies(s.Env) {
+		if !p.Applies(s.Env, s.Class) {
 			continue
 		}
 		s.PersonalKeys = s.PersonalKeys && (p.PersonalKeys == nil || *p.PersonalKeys)
@@ -150,13 +152,12 @@ func (s *Settings) requireTags(tags []string) {
 
 // Applies reports whether the policy applies to all requests and keys of an environment. It returns
 // false for a policy that is limited to service accounts.
-func (p *Policy) Applies(env string) bool { return p.AppliesTo(env, "") }
+func (p *Policy) Applies(env string, class Class) bool { return p.AppliesTo(env, class, "") }
 
 // AppliesTo reports whether the policy applies to a service account's requests in an environment.
-func (p *Policy) AppliesTo(env, account string) bool {
-	matchesEnv := len(p.Environments) == 0 || slices.Contains(p.Environments, env)
+func (p *Policy) AppliesTo(env string, class Class, account string) bool {
 	matchesAccount := len(p.ServiceAccounts) == 0 || slices.Contains(p.ServiceAccounts, account)
-	return matchesEnv && matchesAccount
+	return matchesAccount && SelectsEnvironment(p.Environments, env, class)
 }
 
 // AllowsModel reports whether the policy allows requests for the model.

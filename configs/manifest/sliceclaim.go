@@ -74,7 +74,7 @@ func (s *SliceClaim) check(c *objectChecker) {
 		c.checkSize("spec.memory", s.Memory, minReservedMemoryBytes, maxReservedMemoryBytes)
 	}
 	if s.ExclusiveGPU && !s.HasGPU() {
-		c.addProblem("spec.exclusive_gpu", "the slice has no GPU")
+		c.addProblem("spec.exclusive_gpu", "requires a GPU; set profile, vram or gpu")
 	}
 	if err := CheckLabels(s.Labels); err != nil {
 		c.addProblem("spec.labels", err.Error())

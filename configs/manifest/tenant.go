@@ -9,7 +9,7 @@ import (
 // maxIdleTimeout is the largest allowed idle_timeout of a tenant.
 const maxIdleTimeout = 30 * 24 * time.Hour
 
-// Tenant is a team: the unit of isolation, access and accounting.
+// Tenant is the unit of isolation, access and accounting. It usually stands for one team.
 type Tenant struct {
 	DisplayName string     `json:"display_name,omitempty" doc:"Human-readable name."`
 	Owner       string     `json:"owner" doc:"Email address of the responsible person."`

@@ -38,7 +38,8 @@ func (l *Limits) Values() map[string]int64 {
 // Warnings returns the settings in a complete set of objects that are valid but probably mistakes:
 //
 //   - a limit that has no effect, because the project or tenant has a lower one;
-//   - a prod environment without any limit;
+//   - an environment of the class prod without any limit;
+//   - a policy or system prompt for an environment name that does not exist;
 //   - a price for a provider that does not exist, or with an implausibly low output price.
 //
 // It examines only the objects for which selected returns true.
@@ -60,9 +61,10 @@ const maxInputToOutputPriceRatio = 20
 
 // linter holds an index of a set of objects and the warnings found so far.
 type linter struct {
-	limitsByTenantOrProject map[Ref]*Limits            // limits of tenants and projects
-	providerNames           map[string]bool            // names of all providers and hosted models
-	hasProdLimit            map[bulkhead.TenantID]bool // by tenant ("" is the platform): a policy limits the prod environment
+	limitsByTenantOrProject map[Ref]*Limits                 // limits of tenants and projects
+	providerNames           map[string]bool                 // names of all providers and hosted models
+	policiesWithLimits      map[bulkhead.TenantID][]*Policy // by tenant; "" is the platform
+	environmentNames        map[bulkhead.TenantID][]string  // names of the environments of all projects of a tenant
 	warnings                []Problem
 }
 
@@ -70,7 +72,8 @@ func newLinter(objects []Object) *linter {
 	l := &linter{
 		limitsByTenantOrProject: map[Ref]*Limits{},
 		providerNames:           map[string]bool{},
-		hasProdLimit:            map[bulkhead.TenantID]bool{},
+		policiesWithLimits:      map[bulkhead.TenantID][]*Policy{},
+		environmentNames:        map[bulkhead.TenantID][]string{},
 	}
 	for _, o := range objects {
 		switch s := o.Spec.(type) {
@@ -80,9 +83,10 @@ func newLinter(objects []Object) *linter {
 			l.limitsByTenantOrProject[o.Ref] = s.Limits
 		case *Project:
 			l.limitsByTenantOrProject[o.Ref] = s.Limits
+			l.environmentNames[o.Tenant] = append(l.environmentNames[o.Tenant], s.EnvironmentNames()...)
 		case *Policy:
-			if s.Applies("prod") && len(s.Limits.Values()) > 0 {
-				l.hasProdLimit[o.Tenant] = true
+			if len(s.Limits.Values()) > 0 {
+				l.policiesWithLimits[o.Tenant] = append(l.policiesWithLimits[o.Tenant], s)
 			}
 		}
 	}
@@ -106,13 +110,31 @@ func (l *linter) lint(o Object) {
 		l.warnIfLimitExceedsParentLimit(o.Ref, "spec.limits.", s.Limits, tenant)
 		for name, e := range s.Environments {
 			l.warnIfLimitExceedsParentLimit(o.Ref, "spec.environments."+name+".limits.", e.Limits, tenant, o.Ref)
+			l.warnIfProdHasNoLimit(o.Ref, tenant, name, e)
 		}
+	case *Policy:
+		l.warnIfEnvironmentIsUnknown(o.Ref, s.Environments)
+	case *Instructions:
+		l.warnIfEnvironmentIsUnknown(o.Ref, s.Environments)
+	}
+}
 
-		prod, hasProd := s.Environments["prod"]
-		limitedByPolicy := l.hasProdLimit[""] || l.hasProdLimit[o.Tenant]
-		limitCount := len(prod.Limits.Values()) + len(s.Limits.Values()) + len(l.limitsByTenantOrProject[tenant].Values())
-		if hasProd && !limitedByPolicy && limitCount == 0 {
-			l.warn(o.Ref, "spec.environments.prod", "has no limit, and neither has its project or tenant")
+// warnIfProdHasNoLimit warns if an environment of the class prod has no limit at any level.
+func (l *linter) warnIfProdHasNoLimit(project, tenant Ref, name string, e Environment) {
+	policies := slices.Concat(l.policiesWithLimits[""], l.policiesWithLimits[project.Tenant])
+	isLimitedByPolicy := slices.ContainsFunc(policies, func(p *Policy) bool { return p.Applies(name, ClassProd) })
+	limitCount := len(e.Limits.Values()) + len(l.limitsByTenantOrProject[project].Values()) + len(l.limitsByTenantOrProject[tenant].Values())
+	if e.ClassFor(name) == ClassProd && !isLimitedByPolicy && limitCount == 0 {
+		l.warn(project, "spec.environments."+name, "has no limit, and neither has its project or tenant")
+	}
+}
+
+// warnIfEnvironmentIsUnknown warns about each selector that is neither a class nor an environment of the tenant.
+func (l *linter) warnIfEnvironmentIsUnknown(ref Ref, selectors []string) {
+	for i, name := range selectors {
+		if !Class(name).Known() && !slices.Contains(l.environmentNames[ref.Tenant], name) {
+			field := fmt.Sprintf("spec.environments[%d]", i)
+			l.warn(ref, field, fmt.Sprintf("has no effect: tenant %q has no environment %q", ref.Tenant, name))
 		}
 	}
 }

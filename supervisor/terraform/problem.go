@@ -67,13 +67,9 @@ func attributeLocator(ref manifest.Ref, schema tftypes.Object) func(string) (pat
 }
 
 // fieldInBody returns the field name from a location in the request body, such as
-// body.objects[0].tenant_spec.owner. The server reports malformed values with such locations.
+// body.objects[0].spec.owner. The server reports malformed values with such locations.
 func fieldInBody(location string) (string, bool) {
-	field, ok := strings.CutPrefix(location, "body.objects[0].")
-	if before, after, found := strings.Cut(field, "_spec."); found && !strings.Contains(before, ".") {
-		field = after
-	}
-	return field, ok
+	return strings.CutPrefix(location, "body.objects[0].")
 }
 
 // attributeAt returns the path of a field such as targets[0].model, or of its deepest existing ancestor. It

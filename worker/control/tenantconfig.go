@@ -25,6 +25,9 @@ type TenantConfig struct {
 	// UntrustedContext holds the names of the tenant's own routes that state a context window for a model that the
 	// platform prices. The tenant could understate it, so it must not be used to discard the provider's usage report.
 	UntrustedContext map[string]bool `json:"untrusted_context,omitempty"`
+
+	// EnvironmentClasses also covers deleted environments, whose requests may still be in the request log.
+	EnvironmentClasses manifest.EnvironmentClasses `json:"environment_classes,omitempty"`
 }
 
 // Policy is a platform or tenant policy that applies to the tenant. A request must satisfy all of them.

@@ -114,7 +114,7 @@ func humaConfig(version string) huma.Config {
 	cfg.CreateHooks = nil // The default hook adds $schema links to responses.
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = append(cfg.Transformers, problem.RedactValues)
-	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Object](), manifest.JSONForm())
+	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Object](), reflect.TypeFor[manifestSchema]())
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer"}}
 	cfg.Security = []map[string][]string{{"token": {}}}
 	return cfg

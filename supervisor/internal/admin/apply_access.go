@@ -28,6 +28,28 @@ func checkApplyAccess(caller *authz.Caller, view *state.View, tenants []bulkhead
 		if runsNewCommandOnHost(stored, object.Spec) {
 			return authz.Deny("only a platform administrator may let %s run this command", object.Ref)
 		}
+		if err := checkEnvironmentsKeepTheirClass(view, object); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkEnvironmentsKeepTheirClass returns an error if object is a Project that gives another class to an environment
+// name that its tenant has used before. The platform's policies for the old class would no longer apply to the logged
+// requests of that environment, nor to the users whom the node configuration assigns to it.
+func checkEnvironmentsKeepTheirClass(view *state.View, object manifest.Object) error {
+	project, ok := object.Spec.(*manifest.Project)
+	if !ok {
+		return nil
+	}
+	tenant, _ := view.Tenant(object.Tenant)
+	for _, name := range project.EnvironmentNames() {
+		oldClass, wasUsed := tenant.EnvironmentClasses[name]
+		if wasUsed && project.Environments[name].ClassFor(name) != oldClass {
+			return authz.Deny("environment %q of tenant %q has the class %s, which only a platform administrator may change; "+
+				"keep the class or use another name", name, object.Tenant, oldClass)
+		}
 	}
 	return nil
 }

@@ -105,12 +105,12 @@ func TestApplyRejectsMalformedBodies(t *testing.T) {
 		{"invalid JSON", 400, `{`},
 		{"too large", 413, `{"objects": ["` + strings.Repeat("x", 3<<20) + `"]}`},
 		{"unknown field", 422, `{"objects": [], "pruned": true}`},
-		{"unknown spec field", 422, `{"objects": [{"kind": "Tenant", "name": "a", "tenant_spec": {"owner": "a@b", "limit": {}}}]}`},
+		{"unknown spec field", 422, `{"objects": [{"kind": "Tenant", "metadata": {"name": "a"}, "spec": {"owner": "a@b", "limit": {}}}]}`},
 		{"missing kind", 422, `{"objects": [{"name": "a"}]}`},
-		{"Cyrillic letter in name", 422, `{"objects": [{"kind": "Tenant", "name": "аcme", "tenant_spec": {"owner": "a@b"}}]}`},
-		{"fractional limit", 422, `{"objects": [{"kind": "Tenant", "name": "a", "tenant_spec":
+		{"Cyrillic letter in name", 422, `{"objects": [{"kind": "Tenant", "metadata": {"name": "аcme"}, "spec": {"owner": "a@b"}}]}`},
+		{"fractional limit", 422, `{"objects": [{"kind": "Tenant", "metadata": {"name": "a"}, "spec":
 			{"owner": "a@b", "limits": {"burst": 1.5, "requests_per_minute": 1}}}]}`},
-		{"overflowing price", 422, `{"objects": [{"kind": "PriceBook", "name": "default", "price_book_spec":
+		{"overflowing price", 422, `{"objects": [{"kind": "PriceBook", "metadata": {"name": "default"}, "spec":
 			{"currency": "USD", "prices": [{"provider": "a", "model": "m", "per": 1, "input": "1e30", "output": "0"}]}}]}`},
 	}
 	for _, tt := range tests {

@@ -21,9 +21,9 @@ func TestForeignTenantIsIndistinguishableFromMissingTenant(t *testing.T) {
 		{"GET", "/objects?tenant=globex", ""},
 		{"DELETE", "/objects?kind=Project&tenant=globex&name=shop", ""},
 		{"DELETE", "/objects?kind=Tenant&name=globex", ""},
-		{"POST", "/apply", `{"objects":[{"kind":"Project","tenant":"globex","name":"shop","project_spec":{"environments":{"prod":{}}}}]}`},
+		{"POST", "/apply", `{"objects":[{"kind":"Project","metadata":{"tenant":"globex","name":"shop"},"spec":{"environments":{"prod":{}}}}]}`},
 		{"POST", "/apply", `{"prune":true,"dry_run":true,"objects":[
-			{"kind":"Tenant","name":"globex","tenant_spec":{"owner":"x@bank.example","cost_center":"C"}}]}`},
+			{"kind":"Tenant","metadata":{"name":"globex"},"spec":{"owner":"x@bank.example","cost_center":"C"}}]}`},
 		{"GET", "/keys?tenant=globex", ""},
 		{"POST", "/keys", `{"tenant":"globex","project":"shop","env":"prod","service_account":"bot"}`},
 		{"GET", "/usage?tenant=globex", ""},

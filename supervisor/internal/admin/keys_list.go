@@ -16,7 +16,8 @@ import (
 func forEachVisibleKey(ctx context.Context, view *state.View, tenantFilter string, fn func(*command.Key)) {
 	caller := authz.CallerFrom(ctx)
 	view.RangeKeys(func(key *command.Key) bool {
-		if matchesFilter(tenantFilter, key.Tenant) && caller.CanSeeRow(key.Tenant, key.Env, key.Owner) {
+		class := view.EnvironmentClass(key.Tenant, key.Env)
+		if matchesFilter(tenantFilter, key.Tenant) && caller.CanSeeRow(key.Tenant, class, key.Owner) {
 			fn(key)
 		}
 		return true

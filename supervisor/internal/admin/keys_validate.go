@@ -35,14 +35,15 @@ const (
 // service account exist.
 func buildKey(view *state.View, creator access.Principal, req *wire.CreateKey, now time.Time) (command.Key, error) {
 	owner := newKeyOwner(creator, req)
-	if err := cmp.Or(checkKeyOwner(creator, req, owner), checkKeyFields(req), checkKeyScopes(view, req)); err != nil {
+	settings := effectiveEnvironmentSettings(view, req.Tenant, req.Project, req.Env)
+	if err := cmp.Or(checkKeyOwner(creator, req, owner, settings.Class), checkKeyFields(req), checkKeyScopes(view, req)); err != nil {
 		return command.Key{}, err
 	}
 	sources, err := parseSourceCIDRs(req.Sources)
 	if err != nil {
 		return command.Key{}, err
 	}
-	expiry, err := newKeyExpiry(effectiveEnvironmentSettings(view, req.Tenant, req.Project, req.Env), req, now)
+	expiry, err := newKeyExpiry(settings, req, now)
 	if err != nil {
 		return command.Key{}, err
 	}
@@ -90,9 +91,9 @@ func isAnotherUser(principal access.Principal, email string) bool {
 	return principal.Email != "" && !strings.EqualFold(email, principal.Email)
 }
 
-// checkKeyOwner validates the owner of a new key. Personal keys are limited to the test and sandbox environments,
+// checkKeyOwner validates the owner of a new key. Personal keys are limited to the classes test and sandbox,
 // and users can create them only for themselves. The holder of the admin token must name the owner.
-func checkKeyOwner(creator access.Principal, req *wire.CreateKey, owner string) error {
+func checkKeyOwner(creator access.Principal, req *wire.CreateKey, owner string, class manifest.Class) error {
 	if owner != "" && !manifest.ValidOwner(owner) {
 		return problem.InvalidParam("owner", "is not an email address")
 	}
@@ -103,8 +104,8 @@ func checkKeyOwner(creator access.Principal, req *wire.CreateKey, owner string) 
 	switch {
 	case req.Hash != "":
 		return problem.InvalidParam("hash", "cannot be used for a personal key; only service keys can be imported")
-	case req.Env != "test" && req.Env != "sandbox":
-		return problem.InvalidParam("env", "must be test or sandbox for a personal key; use a service account key in production")
+	case class == manifest.ClassProd:
+		return problem.InvalidParam("env", "of a personal key must be an environment of the class test or sandbox")
 	case owner == "":
 		return problem.InvalidParam("owner", "is required for a personal key that is created with the admin token")
 	case isAnotherUser(creator, owner):

@@ -65,8 +65,8 @@ const (
 	ageRecipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 	sha256OfX    = "2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"
 
-	tenantBody    = `{"objects":[{"kind":"Tenant","name":"acme","tenant_spec":{"owner":"owner@bank.example","cost_center":"CC-9"}}]}`
-	priceBookBody = `{"objects":[{"kind":"PriceBook","name":"default","price_book_spec":{"currency":"USD","prices":[]}}]}`
+	tenantBody    = `{"objects":[{"kind":"Tenant","metadata":{"name":"acme"},"spec":{"owner":"owner@bank.example","cost_center":"CC-9"}}]}`
+	priceBookBody = `{"objects":[{"kind":"PriceBook","metadata":{"name":"default"},"spec":{"currency":"USD","prices":[]}}]}`
 	refundBody    = `{"tenant":"acme","day":"2026-01-07","provider":"p","upstream_model":"m","kind":"refund","cost":"-1",
 		"currency":"USD","evidence":"` + sha256OfX + `"}`
 )
@@ -199,20 +199,11 @@ var permissionMatrix = []permissionTestCase{
 
 // applyRequestBody returns an apply request that creates an object named "new" in acme.
 func applyRequestBody(kind, spec string) string {
-	specField := map[string]string{
-		"AlertRule":      "alert_rule_spec",
-		"Model":          "model_spec",
-		"Project":        "project_spec",
-		"Provider":       "provider_spec",
-		"Route":          "route_spec",
-		"ServiceAccount": "service_account_spec",
-		"SliceClaim":     "slice_claim_spec",
-	}[kind]
 	project := ""
 	if kind == "ServiceAccount" {
 		project = `"project":"web",`
 	}
-	return fmt.Sprintf(`{"objects":[{"kind":%q,"tenant":"acme",%s"name":"new",%q:{%s}}]}`, kind, project, specField, spec)
+	return fmt.Sprintf(`{"objects":[{"kind":%q,"metadata":{"tenant":"acme",%s"name":"new"},"spec":{%s}}]}`, kind, project, spec)
 }
 
 func createKeyRequestBody(env, extraFields string) string {

@@ -228,7 +228,7 @@ func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 		t.Errorf("list:\n%s", list)
 	}
 	s.mustFail(cli.ExitUsage, "--service-account is required", create[:8]...)
-	s.mustFail(cli.ExitFailure, `no environment "sandbox"`, "key", "create", "--tenant",
+	s.mustFail(cli.ExitFailure, `no environment "dev"`, "key", "create", "--tenant",
 		"acme", "--project", "web", "--env", "dev", "--service-account", "bot")
 	s.mustFail(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
 }

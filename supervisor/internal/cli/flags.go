@@ -44,14 +44,13 @@ func (d *durationFlag) String() string { return time.Duration(*d).String() }
 // Type implements pflag.Value.
 func (*durationFlag) Type() string { return "duration" }
 
-// envFlag is an environment name flag that also accepts the aliases of manifest.ParseEnvironment.
+// envFlag is a flag that holds the name of an environment.
 type envFlag string
 
 // Set implements pflag.Value.
 func (e *envFlag) Set(s string) error {
-	name, err := manifest.ParseEnvironment(s)
-	*e = envFlag(name)
-	return err
+	*e = envFlag(s)
+	return manifest.CheckEnvironmentName(s)
 }
 
 // String implements pflag.Value.

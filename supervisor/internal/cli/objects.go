@@ -141,20 +141,18 @@ func kindNames() string {
 // printObjects prints objects. If single is set, JSON output is one object instead of a list.
 func (a *app) printObjects(objects []manifest.Object, single bool) error {
 	t := output.NewTable("kind", "tenant", "project", "name", "about")
-	docs := make([]documents.Form, 0, len(objects))
 	for _, o := range objects {
 		about := ""
 		if o.Spec != nil { // Spec is nil for a kind that only a newer build knows.
 			about = o.Spec.Summary()
 		}
 		t.Add(string(o.Kind), string(o.Tenant), o.Project, o.Name, about)
-		docs = append(docs, documents.FormOf(o))
 	}
 	switch {
 	case a.outputFlag == output.FormatYAML:
 		return documents.Write(a.streams.Out, objects)
 	case single:
-		return a.print(t, docs[0])
+		return a.print(t, objects[0])
 	}
-	return a.print(t, docs)
+	return a.print(t, append([]manifest.Object{}, objects...)) // An empty list must be [] and not null.
 }

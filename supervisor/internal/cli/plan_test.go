@@ -101,6 +101,6 @@ func TestLogsAndAuditCommandsRejectUnknownEnvironmentAndActionFilters(t *testing
 	t.Parallel()
 	s, _ := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("acme.yaml", tenantWithOwnersManifest))
-	s.mustFail(cli.ExitUsage, "is not an environment", "logs", "--tenant", "acme", "--env", "nope")
+	s.mustFail(cli.ExitUsage, "is not a valid environment name", "logs", "--tenant", "acme", "--env", "No pe")
 	s.mustFail(cli.ExitFailure, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
 }

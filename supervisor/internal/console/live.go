@@ -1,13 +1,16 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
@@ -28,12 +31,35 @@ func (p *pageContext) UsesTenantLog() bool {
 }
 
 // Env returns the environment that the request log is filtered by. For users with the role power user, who may not
-// read all environments, it defaults to test.
+// read all environments, it defaults to the first of EnvironmentNames.
 func (p *pageContext) Env() string {
 	if p.Param("env") == "" && p.Role() == access.PowerUser && p.Param("reason") == "" {
-		return "test"
+		names, _ := p.EnvironmentNames() // Without a default, the API explains why the log cannot be read.
+		p.form.Set("env", cmp.Or(names...))
 	}
 	return p.Param("env")
+}
+
+// EnvironmentNames returns the names of the environments of all projects of the selected tenant. They are ordered
+// by class, starting with test, so that a form does not default to production.
+func (p *pageContext) EnvironmentNames() ([]string, error) {
+	list, err := p.client().ListObjects(p.ctx(), wire.ObjectsQuery{Kind: string(manifest.KindProject), Tenant: p.Tenant})
+	if err != nil {
+		return nil, err
+	}
+
+	var names []string
+	for _, class := range []manifest.Class{manifest.ClassTest, manifest.ClassSandbox, manifest.ClassProd} {
+		for _, object := range list.Objects {
+			project := object.Spec.(*manifest.Project)
+			for _, name := range project.EnvironmentNames() {
+				if project.Environments[name].ClassFor(name) == class && !slices.Contains(names, name) {
+					names = append(names, name)
+				}
+			}
+		}
+	}
+	return names, nil
 }
 
 // logsQuery returns the page's filters as a query of the tenant's request log.

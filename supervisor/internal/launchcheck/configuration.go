@@ -22,8 +22,8 @@ type environment struct {
 	allowedModels []string          // the models that the environment may use, sorted
 }
 
-// environmentsToCheck returns the team's prod environment, if it has one, followed by test or, failing
-// that, sandbox.
+// environmentsToCheck returns the team's environments of the class prod, followed by one of the class test or,
+// failing that, sandbox.
 func (c *Checker) environmentsToCheck(t Team) ([]environment, error) {
 	if c.tenant(t) == nil {
 		return nil, fmt.Errorf("there is no tenant %s, or you cannot access it", t.Tenant)
@@ -32,27 +32,23 @@ func (c *Checker) environmentsToCheck(t Team) ([]environment, error) {
 	if project == nil {
 		return nil, fmt.Errorf("tenant %s has no project %s", t.Tenant, t.Project)
 	}
-	nonProd := "test"
-	if _, ok := project.Environments[nonProd]; !ok {
-		nonProd = "sandbox"
-	}
-	if _, ok := project.Environments[nonProd]; !ok {
-		return nil, errors.New("the project has neither test nor sandbox, so experiments would run in production")
-	}
 
+	// The names are sorted by class, so the first one outside prod ends the list.
 	var envs []environment
-	for _, name := range []string{"prod", nonProd} {
-		if spec, ok := project.Environments[name]; ok {
-			envs = append(envs, environment{
-				team:          t,
-				name:          name,
-				spec:          spec,
-				settings:      spec.Effective(name).WithPolicies(c.policies(t.Tenant)...),
-				allowedModels: c.allowedModels(t.Tenant, name, spec),
-			})
+	for _, name := range project.EnvironmentNames() {
+		spec := project.Environments[name]
+		envs = append(envs, environment{
+			team:          t,
+			name:          name,
+			spec:          spec,
+			settings:      spec.Effective(name).WithPolicies(c.policies(t.Tenant)...),
+			allowedModels: c.allowedModels(t.Tenant, name, spec),
+		})
+		if spec.ClassFor(name) != manifest.ClassProd {
+			return envs, nil
 		}
 	}
-	return envs, nil
+	return nil, errors.New("the project has no environment of the class test or sandbox, so experiments would run in production")
 }
 
 // policies returns the platform's and the tenant's policies.
@@ -74,7 +70,9 @@ func (c *Checker) allowedModels(tenant bulkhead.TenantID, env string, spec manif
 			continue
 		}
 		isListed := len(spec.Models) == 0 || slices.Contains(spec.Models, o.Name)
-		isForbidden := slices.ContainsFunc(policies, func(p *manifest.Policy) bool { return p.Applies(env) && !p.AllowsModel(o.Name) })
+		isForbidden := slices.ContainsFunc(policies, func(p *manifest.Policy) bool {
+			return p.Applies(env, spec.ClassFor(env)) && !p.AllowsModel(o.Name)
+		})
 		if isListed && !isForbidden {
 			models = append(models, o.Name)
 		}
@@ -107,7 +105,7 @@ func (c *Checker) checkLimitsPresent(e environment) {
 	}
 	for _, o := range c.objectsFor(e.team.Tenant) {
 		p, ok := o.Spec.(*manifest.Policy)
-		isDedicated := ok && len(p.Environments) == 1 && p.Applies(e.name)
+		isDedicated := ok && len(p.Environments) == 1 && p.Applies(e.name, e.settings.Class)
 		if isDedicated && len(p.Limits.Values()) > 0 {
 			c.addFinding(e.team, e.name, check, Passed, "limited by policy "+o.Name)
 			return
@@ -125,13 +123,14 @@ func (c *Checker) keysOf(t Team) []wire.Key {
 // every key has an owner.
 func (c *Checker) checkKeys(t Team) {
 	keys := c.keysOf(t)
+	environments := c.project(t).Environments
 	envsByAccount := map[string][]string{}
 	var neverExpiring, ownerless []string
 	for _, k := range keys {
 		if !slices.Contains(envsByAccount[k.ServiceAccount], k.Env) {
 			envsByAccount[k.ServiceAccount] = append(envsByAccount[k.ServiceAccount], k.Env)
 		}
-		if k.Env != "prod" && k.ExpiresAt.IsZero() {
+		if environments[k.Env].ClassFor(k.Env) != manifest.ClassProd && k.ExpiresAt.IsZero() {
 			neverExpiring = append(neverExpiring, string(k.ID))
 		}
 		if !manifest.ValidOwner(k.Owner) {

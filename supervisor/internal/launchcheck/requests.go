@@ -61,8 +61,9 @@ func (c *Checker) checkTeam(ctx context.Context, t Team) {
 	for _, tr := range testRuns {
 		c.checkCostAttributionTagsRequired(ctx, tr)
 	}
-	if len(testRuns) > 1 {
-		c.checkTestKeyCannotUseProdModel(ctx, testRuns[0], testRuns[1])
+	nonProd := len(testRuns) - 1
+	for _, prod := range testRuns[:nonProd] {
+		c.checkTestKeyCannotUseProdModel(ctx, prod, testRuns[nonProd])
 	}
 	for _, tr := range testRuns {
 		c.checkFirstRequestServedAndSecondLimited(ctx, tr)
@@ -199,7 +200,7 @@ func (c *Checker) checkTestKeyCannotUseProdModel(ctx context.Context, prod, test
 	const check = "models separated"
 	i := slices.IndexFunc(prod.allowedModels, func(m string) bool { return !slices.Contains(test.allowedModels, m) })
 	if i < 0 {
-		c.addFinding(test.team, test.name, check, Skipped, test.name+" may use every model that prod may use")
+		c.addFinding(test.team, test.name, check, Skipped, test.name+" may use every model that "+prod.name+" may use")
 		return
 	}
 	model := prod.allowedModels[i]
@@ -209,9 +210,9 @@ func (c *Checker) checkTestKeyCannotUseProdModel(ctx context.Context, prod, test
 	}
 	problem := ""
 	if resp.Status != http.StatusForbidden {
-		problem = fmt.Sprintf("a request for %s, which only prod may use, got %s, expected 403", model, resp)
+		problem = fmt.Sprintf("a request for %s, which only %s may use, got %s, expected 403", model, prod.name, resp)
 	}
-	c.addPassOrFailFinding(test.team, test.name, check, model+", which only prod may use, is rejected", problem)
+	c.addPassOrFailFinding(test.team, test.name, check, model+", which only "+prod.name+" may use, is rejected", problem)
 }
 
 // checkFirstRequestServedAndSecondLimited verifies that the first request is served and that the second exceeds the account's

@@ -28,9 +28,9 @@ func newRetentionTable(cfg *control.TenantConfig) *retentionTable {
 	if cfg.LegalHold {
 		return &retentionTable{{}: forever}
 	}
-	limitByPolicies := func(env string, periods manifest.Retention) manifest.Retention {
+	limitByPolicies := func(env string, class manifest.Class, periods manifest.Retention) manifest.Retention {
 		for _, policy := range cfg.Policies {
-			if policy.Spec.Applies(env) {
+			if policy.Spec.Applies(env, class) {
 				periods = periods.Within(policy.Spec.LogRetention, policy.Spec.ContentRetention)
 			}
 		}
@@ -41,18 +41,19 @@ func newRetentionTable(cfg *control.TenantConfig) *retentionTable {
 	var longest manifest.Retention
 	for project, spec := range cfg.Projects {
 		for env, e := range spec.Environments {
-			periods := limitByPolicies(env, forever.Within(e.LogRetention, e.ContentRetention))
+			periods := limitByPolicies(env, e.ClassFor(env), forever.Within(e.LogRetention, e.ContentRetention))
 			table[projectEnv{project, env}] = periods
 			longest = manifest.Retention{Log: max(longest.Log, periods.Log), Content: max(longest.Content, periods.Content)}
 		}
 	}
 
-	fallback := limitByPolicies("", cmp.Or(longest, forever))
+	fallback := limitByPolicies("", "", cmp.Or(longest, forever))
 	table[projectEnv{}] = fallback
-	for _, policy := range cfg.Policies {
-		for _, env := range policy.Spec.Environments {
-			table[projectEnv{env: env}] = limitByPolicies(env, fallback)
-		}
+	for _, class := range manifest.Classes() {
+		table[projectEnv{env: string(class)}] = limitByPolicies(string(class), class, fallback)
+	}
+	for env, class := range cfg.EnvironmentClasses {
+		table[projectEnv{env: env}] = limitByPolicies(env, class, fallback)
 	}
 	return &table
 }

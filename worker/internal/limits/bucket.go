@@ -34,8 +34,8 @@ const (
 // BucketID identifies an object that can have limits, and thus its bucket of counters.
 type BucketID struct {
 	Level Level
-	// Project is empty for the tenant. For a policy, it instead holds the comma-separated environments
-	// that the policy applies to, and is empty if it applies to all.
+	// Project is empty for the tenant. For a policy, it instead holds the comma-separated classes and names
+	// of the environments that the policy applies to, and is empty if it applies to all.
 	Project string
 	Name    string // name of the environment, service account, policy or key; otherwise empty
 }

@@ -22,6 +22,8 @@ type Limiter struct {
 	keysWithLimits   map[BucketID]control.Key     // API keys that have limits of their own
 	expiringPolicies map[BucketID]*control.Policy // policies whose limits have an expiry time
 
+	environmentClasses manifest.EnvironmentClasses // policies select environments by class or by name
+
 	clockNanos      int64     // monotonic clock for the per-minute limits, in nanoseconds
 	clockAdvancedAt time.Time // time at which clockNanos was last advanced
 	cal             calendar
@@ -66,6 +68,7 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.currency = cfg.Prices.Currency
+	l.environmentClasses = cfg.EnvironmentClasses
 	l.keysWithLimits = map[BucketID]control.Key{}
 	for _, k := range cfg.Keys {
 		if k.Limits != nil && !k.Revoked {
@@ -126,7 +129,7 @@ func (l *Limiter) bucketsFor(scope Scope) []*bucket {
 		out = append(out, l.bucket(id))
 	}
 	for _, b := range l.policyBuckets {
-		if b.id.coversEnv(scope.Env) && !l.hasExpired(b.id) {
+		if l.coversEnv(b.id, scope.Env) && !l.hasExpired(b.id) {
 			out = append(out, b)
 		}
 	}

@@ -45,12 +45,14 @@ func (l *Limiter) hasExpired(id BucketID) bool {
 }
 
 // coversEnv reports whether the policy bucket id counts the requests of the environment env.
-func (id BucketID) coversEnv(env string) bool {
+// The caller must hold l.mu.
+func (l *Limiter) coversEnv(id BucketID, env string) bool {
 	if id.Project == "" {
 		return true
 	}
-	for e := range strings.SplitSeq(id.Project, ",") {
-		if e == env {
+	class := l.environmentClasses.Of(env)
+	for selector := range strings.SplitSeq(id.Project, ",") {
+		if selector == env || selector == string(class) {
 			return true
 		}
 	}
@@ -96,7 +98,7 @@ func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
 	b := &bucket{id: id}
 	var slots []minuteSlot
 	for from, base := range l.buckets {
-		if !id.includesUsageOf(from) || base.day == nil {
+		if !l.includesUsageOf(id, from) || base.day == nil {
 			continue // not covered by the policy, or never used
 		}
 		b.startNewDayOrMonthIfDue(&l.cal)
@@ -112,7 +114,7 @@ func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
 		b.minuteWindow.addSettledUsage(&s)
 	}
 	for _, r := range l.openReservations {
-		if id.coversEnv(r.request.Env) {
+		if l.coversEnv(id, r.request.Env) {
 			l.addReservationToPolicyBucket(r, b)
 		}
 	}
@@ -121,11 +123,11 @@ func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
 }
 
 // includesUsageOf reports whether the usage of the policy bucket id includes that of the bucket source.
-func (id BucketID) includesUsageOf(source BucketID) bool {
+func (l *Limiter) includesUsageOf(id, source BucketID) bool {
 	if id.Project == "" {
 		return source.Level == Tenant
 	}
-	return source.Level == Environment && id.coversEnv(source.Name)
+	return source.Level == Environment && l.coversEnv(id, source.Name)
 }
 
 // addReservationToPolicyBucket counts the unsettled reservation r in the bucket b of a newly added policy. It uses the

@@ -25,7 +25,7 @@ func policyIndex(p *control.TenantConfig, s limits.BucketID) int {
 // request's environment, not on when the policy was added.
 func (c *referenceRequest) countsInBucket(p *control.TenantConfig, s limits.BucketID) bool {
 	if s.Level == limits.Policy {
-		return p.Policies[policyIndex(p, s)].Spec.Applies(c.env)
+		return p.Policies[policyIndex(p, s)].Spec.Applies(c.env, manifest.Class(c.env))
 	}
 	return c.buckets[s.Level] == s
 }
@@ -34,7 +34,7 @@ func (c *referenceRequest) countsInBucket(p *control.TenantConfig, s limits.Buck
 func (m *referenceModel) checkBuckets(env string, scopes []limits.BucketID) {
 	want := 4
 	for _, r := range m.config.Policies {
-		if r.Spec.Limits != nil && r.Spec.Applies(env) {
+		if r.Spec.Limits != nil && r.Spec.Applies(env, manifest.Class(env)) {
 			want++
 		}
 	}

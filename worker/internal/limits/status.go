@@ -146,7 +146,7 @@ func (l *Limiter) matchesFilter(id BucketID, filter Scope) bool {
 	same := func(a, b string) bool { return a == "" || b == "" || a == b }
 	switch id.Level {
 	case Policy:
-		return (filter.Env == "" || id.coversEnv(filter.Env)) && !l.hasExpired(id)
+		return (filter.Env == "" || l.coversEnv(id, filter.Env)) && !l.hasExpired(id)
 	case Environment:
 		return same(id.Project, filter.Project) && same(id.Name, filter.Env)
 	case ServiceAccount:

@@ -45,8 +45,7 @@ func (r *ruleSet) collectInstructions(candidates []control.Instructions, project
 		}
 	}
 	for _, c := range candidates {
-		appliesToEnv := len(c.Spec.Environments) == 0 || slices.Contains(c.Spec.Environments, env)
-		if c.Project == project && appliesToEnv {
+		if c.Project == project && manifest.SelectsEnvironment(c.Spec.Environments, env, r.settings.Class) {
 			r.systemPromptAdditions = append(r.systemPromptAdditions, c.Spec.FullText())
 			versions = append(versions, c.Name+"@"+strconv.Itoa(c.Spec.Version))
 		}

@@ -35,7 +35,10 @@ type ruleSet struct {
 // policies that name service accounts.
 func newRuleSet(config *control.TenantConfig, project, env, account string) *ruleSet {
 	projectSpec := config.Projects[project]
-	envSpec := projectSpec.Environments[env]
+	envSpec, exists := projectSpec.Environments[env]
+	if !exists {
+		envSpec.Class = config.EnvironmentClasses.Of(env)
+	}
 	rules := &ruleSet{
 		allowedModels: envSpec.Models,
 		costCenter:    cmp.Or(projectSpec.CostCenter, config.Tenant.CostCenter),
@@ -43,7 +46,7 @@ func newRuleSet(config *control.TenantConfig, project, env, account string) *rul
 	}
 	for i := range config.Policies {
 		p := &config.Policies[i]
-		if !p.Spec.AppliesTo(env, account) {
+		if !p.Spec.AppliesTo(env, rules.settings.Class, account) {
 			continue
 		}
 		rules.policies = append(rules.policies, p)

@@ -72,7 +72,10 @@ func (r *request) rejectionError(describeErr error) error {
 // given. It stores the role or grant for the audit events.
 func (r *request) authorize() error {
 	rule := r.caller.accessRule
-	resource := access.Resource{Tenants: r.resource.Tenants, Env: r.resource.Env, Owner: r.resource.Owner}
+	resource := access.Resource{Tenants: r.resource.Tenants, Owner: r.resource.Owner}
+	if r.resource.Env != "" && len(r.resource.Tenants) == 1 {
+		resource.Class = r.guard.node.View().EnvironmentClass(r.resource.Tenants[0], r.resource.Env)
+	}
 	verdict, role := rule.Decide(r.caller.Principal, resource)
 	r.allowingRole = string(role)
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
@@ -68,9 +69,9 @@ func (c *Caller) CanSeeTenant(tenant bulkhead.TenantID) bool {
 	return c.CanSeeRow(tenant, "", "")
 }
 
-// CanSeeRow is like CanSeeTenant for a row that also has an environment and an owner, such as a key.
-func (c *Caller) CanSeeRow(tenant bulkhead.TenantID, env, owner string) bool {
-	return c.accessRule.AllowsRow(c.Principal, tenant, env, owner)
+// CanSeeRow is like CanSeeTenant for a row that also has an environment class and an owner, such as a key.
+func (c *Caller) CanSeeRow(tenant bulkhead.TenantID, class manifest.Class, owner string) bool {
+	return c.accessRule.AllowsRow(c.Principal, tenant, class, owner)
 }
 
 // VisibleTenants returns the tenants in which the caller may perform the requested operation, or

@@ -49,7 +49,7 @@ type TenantRole struct {
 type CreateGrant struct {
 	To        string   `json:"to" minLength:"1" maxLength:"254" doc:"Email address of the grantee, or the word token for the holder of the admin token."`
 	Scope     string   `json:"scope,omitempty" enum:"logs" default:"logs"`
-	Envs      []string `json:"envs,omitempty" enum:"prod,test,sandbox" maxItems:"3" doc:"Default: all environments."`
+	Envs      []string `json:"envs,omitempty" maxItems:"16" doc:"Names of the environments whose requests may be read. Default: all environments."`
 	Reason    string   `json:"reason" minLength:"1" maxLength:"512" doc:"Purpose of the grant."`
 	ExpiresIn int64    `json:"expires_in" minimum:"1" maximum:"2592000" doc:"Lifetime in seconds, at most 30 days."`
 }

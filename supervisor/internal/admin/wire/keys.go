@@ -22,7 +22,7 @@ type Launch struct {
 type CreateKey struct {
 	Tenant         bulkhead.TenantID `json:"tenant"`
 	Project        string            `json:"project"`
-	Env            string            `json:"env" doc:"One of prod, test and sandbox. Personal keys are not allowed in prod."`
+	Env            string            `json:"env" doc:"Name of an environment of the project. Personal keys are not allowed in the class prod."`
 	ServiceAccount string            `json:"service_account"`
 	Owner          string            `json:"owner,omitempty" doc:"Email address. Default: the service account's owner or, for a personal key, the signed-in user."`
 	Label          string            `json:"label,omitempty" maxLength:"128" doc:"Free text that describes the key."`

@@ -73,7 +73,7 @@ type LogsQuery struct {
 	Tenant  string    `query:"tenant" required:"true" maxLength:"63"`
 	Request string    `query:"request" maxLength:"64" doc:"Only requests with this ID or ID prefix."`
 	Project string    `query:"project" maxLength:"63"`
-	Env     string    `query:"env" enum:"prod,test,sandbox" doc:"Only this environment. Required of callers who may not read all environments."`
+	Env     string    `query:"env" maxLength:"63" doc:"Only the environment with this name. Required of callers who may not read all environments."`
 	Account string    `query:"service_account" maxLength:"63"`
 	Key     string    `query:"key" maxLength:"64"`
 	Model   string    `query:"model" maxLength:"128"`

@@ -10,6 +10,7 @@ import (
 	"bufio"
 	"encoding/csv"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -152,19 +153,24 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 	for name, e := range p.Environments {
 		environments[name] = e
 	}
-	for _, name := range names {
-		env, err := manifest.ParseEnvironment(name)
-		if err != nil {
-			fail("environments", err.Error())
+	for _, entry := range names {
+		name, class, _ := strings.Cut(entry, ":")
+		environment, exists := environments[name]
+		if class != "" {
+			environment.Class = manifest.Class(class)
+		}
+		if environment.Class == "" && !manifest.Class(name).Known() {
+			fail("environments", fmt.Sprintf("environment %.40q needs a class; write NAME:prod, NAME:test or NAME:sandbox", name))
 			return
 		}
-		if _, ok := environments[env]; !ok {
+		if !exists {
 			minute := defaultRPMAndConcurrencyByTier[tenant.Tier][0]
-			if env != "prod" {
-				minute /= 10 // Environments other than prod get a tenth of the tier's default.
+			if environment.ClassFor(name) != manifest.ClassProd {
+				minute /= 10 // Environments of the other classes get a tenth of the tier's default.
 			}
-			environments[env] = manifest.Environment{Limits: &manifest.Limits{RequestsPerMinute: &minute}}
+			environment.Limits = &manifest.Limits{RequestsPerMinute: &minute}
 		}
+		environments[name] = environment
 	}
 	p.Environments = environments
 	t.putObject(manifest.Object{Ref: projectRef, Spec: p}, at)

@@ -17,8 +17,8 @@ func resourceInTenants(tenants ...bulkhead.TenantID) access.Resource {
 	return access.Resource{Tenants: tenants}
 }
 
-func resourceInEnv(tenant bulkhead.TenantID, env, owner string) access.Resource {
-	return access.Resource{Tenants: []bulkhead.TenantID{tenant}, Env: env, Owner: owner}
+func resourceInEnv(tenant bulkhead.TenantID, class manifest.Class, owner string) access.Resource {
+	return access.Resource{Tenants: []bulkhead.TenantID{tenant}, Class: class, Owner: owner}
 }
 
 func isAllowed(rule access.Rule, p access.Principal, resource access.Resource) bool {

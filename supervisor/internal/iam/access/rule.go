@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
 // Rule defines who may call one operation. A principal needs one of the listed roles. If a request concerns
@@ -14,9 +15,9 @@ type Rule struct {
 
 	Platform []Role // platform roles, which apply to every tenant
 	Tenant   []Role // tenant roles
-	NonProd  []Role // tenant roles that may call the operation only in the environments "test" and "sandbox"
+	NonProd  []Role // tenant roles that may call the operation only in environments of the classes test and sandbox
 	// Own lists the tenant roles that may call the operation only on resources that the caller owns. Except in list
-	// operations, those resources must also be in the environment test or sandbox.
+	// operations, those resources must also be in an environment of the class test or sandbox.
 	Own []Role
 
 	// Filtered marks an operation that returns a list. A principal that may see any row can call it, and
@@ -42,8 +43,8 @@ type Rule struct {
 // Resource is the target of a request.
 type Resource struct {
 	Tenants []bulkhead.TenantID // tenants that the request concerns; empty if it concerns the platform itself
-	Env     string
-	Owner   string // email address of the user to whom the resource belongs, if any
+	Class   manifest.Class      // class of the environment; empty unless the request concerns exactly one
+	Owner   string              // email address of the user to whom the resource belongs, if any
 }
 
 // Verdict is the result of an authorization check.
@@ -80,7 +81,7 @@ func (r Rule) Decide(p Principal, resource Resource) (Verdict, Role) {
 	var role Role
 	for _, tenant := range resource.Tenants {
 		role = p.Tenants[tenant]
-		isAllowed := r.allowsResource(p, role, resource.Env, resource.Owner) || (r.Filtered && r.allowsAnyResource(role))
+		isAllowed := r.allowsResource(p, role, resource.Class, resource.Owner) || (r.Filtered && r.allowsAnyResource(role))
 		if !isAllowed {
 			return Deny, ""
 		}
@@ -99,11 +100,11 @@ func (r Rule) decideWithoutTenant(p Principal) (Verdict, Role) {
 }
 
 // AllowsRow reports whether p may see a row of a list. owner is the email address of the row's owner, if any.
-func (r Rule) AllowsRow(p Principal, tenant bulkhead.TenantID, env, owner string) bool {
+func (r Rule) AllowsRow(p Principal, tenant bulkhead.TenantID, class manifest.Class, owner string) bool {
 	if !p.IsAuthenticated() {
 		return false
 	}
-	return r.platformRole(p) != "" || r.allowsResource(p, p.Tenants[tenant], env, owner)
+	return r.platformRole(p) != "" || r.allowsResource(p, p.Tenants[tenant], class, owner)
 }
 
 // VisibleTenants returns the sorted tenants of which p may see some rows in the result of a list operation. If all
@@ -152,8 +153,8 @@ func (r Rule) platformRole(p Principal) Role {
 }
 
 // allowsResource reports whether p, with the given role in a tenant, may access one resource of that tenant.
-func (r Rule) allowsResource(p Principal, role Role, env, owner string) bool {
-	isNonProd := env == "test" || env == "sandbox"
+func (r Rule) allowsResource(p Principal, role Role, class manifest.Class, owner string) bool {
+	isNonProd := class == manifest.ClassTest || class == manifest.ClassSandbox
 	if slices.Contains(r.Tenant, role) {
 		return true
 	}

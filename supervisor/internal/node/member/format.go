@@ -13,11 +13,11 @@ import (
 // The file DATA/format identifies the layout and the file formats of a data directory.
 const (
 	dataDirFormatFile    = "format"
-	currentDataDirFormat = "bulkhead data directory, format 1\n"
+	currentDataDirFormat = "bulkhead data directory, format 2\n"
 )
 
 // dataSubdirs are the subdirectories in which every build has stored data. A data directory that
-// has one of them but no format file was written by a build from before format 1.
+// has one of them but no format file was written by a build from before that file existed.
 var dataSubdirs = []string{"cluster", "member", "tenants", "shares", "audit", "usage"}
 
 // ErrIncompatibleFormat is wrapped by the error for a data directory that this build cannot use.

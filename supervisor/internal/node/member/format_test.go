@@ -14,7 +14,7 @@ func TestUnusedDataDirGetsFormatVersionFileAndIsThenAccepted(t *testing.T) {
 	requireNoError(t, os.Mkdir(RaftDir(dataDir), 0o700))
 	requireNoError(t, CheckFormat(dataDir))
 
-	requireNoError(t, os.WriteFile(filepath.Join(dataDir, dataDirFormatFile), []byte("bulkhead data directory, format 2\n"), 0o600))
+	requireNoError(t, os.WriteFile(filepath.Join(dataDir, dataDirFormatFile), []byte("bulkhead data directory, format 1\n"), 0o600))
 	if err := PrepareDataDir(dataDir); !errors.Is(err, ErrIncompatibleFormat) {
 		t.Errorf("with another format: got %v, want ErrIncompatibleFormat", err)
 	}

@@ -56,6 +56,8 @@ func BuildTenantConfig(
 		Policies:     b.policies(),
 		Instructions: b.instructions(),
 		Routes:       b.routes(),
+
+		EnvironmentClasses: tenant.EnvironmentClasses,
 	}
 	config.Keys = b.keys(config.Projects, config.Policies)
 	config.Providers = b.routedProviders(config.Routes)
