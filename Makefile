@@ -109,6 +109,7 @@ race: require-go ## Run the short tests of the request path with the race detect
 
 # The end-to-end tests that `make test` leaves out and every change should still pass.
 SMOKE_TESTS := \
+	TestDocumentedCommandsWork \
 	TestErasureLeavesNoTenantDataOnDisk \
 	TestRetryWithIdempotencyKeyGetsStoredResponseAfterNodeFailover \
 	TestCreatingOrRevokingAPIKeyTakesEffectOnEveryNode \

@@ -7,5 +7,5 @@
 // and arithmetic. The zero value of every identifier is invalid, so that an identifier that was
 // left unset is rejected instead of being attributed to a tenant.
 //
-// ARCHITECTURE.md describes the system, and docs/getting-started/glossary.md defines its terms.
+// docs/about/architecture.md describes the system, and docs/getting-started/glossary.md defines its terms.
 package bulkhead

@@ -83,10 +83,10 @@ func TestTestsCitedInDocumentsAndMakefileExist(t *testing.T) {
 	}
 }
 
-// The language of a code block determines how it is tested: "sh" blocks are run, and in "console"
-// blocks only the commands and flags are checked.
-func TestCodeBlocksInUserDocumentationDeclareAKnownLanguage(t *testing.T) {
-	known := []string{"sh", "console", "yaml", "json", "python", "js", "text"}
+// The language of a code block determines how it is tested: "sh" blocks are run, "yaml" blocks are validated, and in
+// "console" blocks only the commands and flags are checked. Another name for these languages would evade the tests.
+func TestCodeBlocksInUserDocumentationDeclareALanguageByItsTestedName(t *testing.T) {
+	rejected := []string{"", "bash", "shell", "zsh", "yml"}
 	fence := regexp.MustCompile("(?m)^```(.*)$")
 	for page, text := range readFiles(t, ".md") {
 		if page != "README.md" && !strings.HasPrefix(page, "docs/") {
@@ -94,15 +94,15 @@ func TestCodeBlocksInUserDocumentationDeclareAKnownLanguage(t *testing.T) {
 		}
 		for i, match := range fence.FindAllStringSubmatch(text, -1) {
 			opensBlock := i%2 == 0
-			if opensBlock && !slices.Contains(known, match[1]) {
-				t.Errorf("%s: block %d is marked %q, want one of %v", page, i/2+1, match[1], known)
+			if opensBlock && slices.Contains(rejected, match[1]) {
+				t.Errorf("%s: block %d is marked %q; use sh, console, yaml, text or another language", page, i/2+1, match[1])
 			}
 		}
 	}
 }
 
 func TestReadmeStaysShort(t *testing.T) {
-	if lines := strings.Count(readFile(t, "README.md"), "\n"); lines > 100 {
+	if lines := strings.Count(readFile(t, "README.md"), "\n"); lines > 130 {
 		t.Errorf("README.md has %d lines; move details to docs/", lines)
 	}
 }

@@ -1,87 +1,100 @@
 package e2e_test
 
 import (
-	"os"
-	"os/exec"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
 
-// shellBlocks joins the sh code blocks of a Markdown page into a script that stops at the first error.
-func shellBlocks(t *testing.T, page string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../..", page))
-	requireNoError(t, err)
-	script := "set -eu\n"
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
-		script += block[1]
-	}
-	return script
-}
-
-// The commands in the README and in docs/ run verbatim against the node of `make run`, and print the
-// output that the README shows.
+// The commands in the README and in docs/ run verbatim, and print the output that the page shows. Each page
+// has a node of its own, like that of `make run`. Under -short, only the pages that a new user reads first run.
 func TestDocumentedCommandsWork(t *testing.T) {
 	t.Parallel()
-	n := startDevNode(t)
-	checkout := filepath.Join(n.Dir, "checkout")
-	requireNoError(t, os.MkdirAll(filepath.Join(checkout, ".bulkhead"), 0o700))
-	requireNoError(t, os.Symlink(programDir(), filepath.Join(checkout, "bin")))
-	requireNoError(t, os.Symlink(filepath.Join(n.DataDir, "dev.env"), filepath.Join(checkout, ".bulkhead/dev.env")))
-	pages, err := filepath.Glob("../../docs/*/*.md")
-	requireNoError(t, err)
-	ran := 0
-	for _, page := range append([]string{"../../README.md"}, pages...) {
-		page = strings.TrimPrefix(page, "../../")
-		script := shellBlocks(t, page)
-		hasOwnTest := page == "docs/guides/plugins.md" || page == "docs/migration/litellm.md"
-		if hasOwnTest || !strings.Contains(script, "bulkhead") {
+	pattern := "docs/*/*.md"
+	if testing.Short() {
+		pattern = "docs/getting-started/*.md"
+	}
+	paths, err := filepath.Glob(filepath.Join(repositoryRoot, pattern))
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("found no pages that match %s: %v", pattern, err)
+	}
+
+	for _, path := range append(paths, filepath.Join(repositoryRoot, "README.md")) {
+		page := readDocPage(t, path)
+		if len(page.examples) == 0 || path == pluginGuidePath {
 			continue
 		}
-		ran++
-		// A usage report waits only a second for pending usage, which may be too short on a slow machine.
-		if page == "README.md" {
-			script += "for i in $(seq 60); do bin/bulkhead usage | grep -q ^acme && break; sleep 1; done; bin/bulkhead usage\n"
-		}
-		cmd := exec.Command("sh", "-c", script)
-		cmd.Dir, cmd.Env = checkout, append(os.Environ(), "PWD="+checkout, "HOME="+n.Dir)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", page, err, out)
-		} else if page == "README.md" {
-			checkReadmeOutput(t, string(out))
-		}
-	}
-	if ran < 8 {
-		t.Errorf("only %d pages have commands", ran)
+		t.Run(strings.TrimSuffix(filepath.Base(path), ".md"), func(t *testing.T) {
+			t.Parallel()
+			n := startDevNode(t)
+			provider := httptest.NewServer(documentedProvider())
+			t.Cleanup(provider.Close)
+
+			checkout := newCheckout(n)
+			checkout.link(programDir(), "bin")
+			checkout.link(filepath.Join(repositoryRoot, "configs"), "configs")
+			checkout.env = []string{"HOME=" + checkout.dir, "OPENAI_API_KEY=sk-example", "ANTHROPIC_API_KEY=sk-ant-example"}
+			checkout.addresses = append(checkout.addresses,
+				"http://127.0.0.1:11434", provider.URL,
+				"http://127.0.0.1:8000", provider.URL)
+			page.run(t, checkout)
+		})
 	}
 }
 
-// checkReadmeOutput compares out with the output blocks of the README: a JSON response except for its
-// ID, and the start of each table row.
-func checkReadmeOutput(t *testing.T, out string) {
-	t.Helper()
-	text, err := os.ReadFile("../../README.md")
-	requireNoError(t, err)
-	shown := regexp.MustCompile("(?s)```(json|text)\n(.*?)```").FindAllStringSubmatch(string(text), -1)
-	if len(shown) < 2 {
-		t.Errorf("the README shows %d outputs", len(shown))
-	}
-	for _, block := range shown {
-		if block[1] == "json" {
-			complete := regexp.MustCompile(`\n *`).ReplaceAllString(block[2], "")
-			_, response, _ := strings.Cut(strings.TrimSuffix(complete, " ..."), `","`)
-			if !strings.Contains(out, response) {
-				t.Errorf("the output does not contain %s:\n%s", response, out)
-			}
-			continue
+// documentedProvider stands in for the OpenAI-compatible server that the pages expect on the ports of Ollama and vLLM.
+func documentedProvider() http.Handler {
+	const (
+		usage = `"usage":{"prompt_tokens":9,"completion_tokens":7,"total_tokens":16}`
+		reply = `{"role":"assistant","content":"Hello! How can I help?"}`
+	)
+	mux := http.NewServeMux()
+	mux.Handle("GET /v1/models", fixedResponse(http.StatusOK,
+		`{"object":"list","data":[{"id":"llama3.2","object":"model"},{"id":"qwen3","object":"model"}]}`))
+	mux.HandleFunc("POST /v1/chat/completions", func(w http.ResponseWriter, r *http.Request) {
+		var request struct {
+			Model  string
+			Stream bool
 		}
-		for line := range strings.Lines(block[2]) {
-			words := strings.Fields(line)
-			if len(words) > 0 && !regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(words[0])+` +`+regexp.QuoteMeta(words[1])[:1]).MatchString(out) {
-				t.Errorf("there is no line like %q in\n%s", line, out)
-			}
+		if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+
+		head := `{"id":"chatcmpl-1","created":1700000000,"model":` + quote(request.Model)
+		if request.Stream {
+			w.Header().Set("Content-Type", "text/event-stream")
+			io.WriteString(w, "data: "+head+`,"object":"chat.completion.chunk",`+
+				`"choices":[{"index":0,"delta":`+reply+`,"finish_reason":"stop"}],`+usage+"}\n\ndata: [DONE]\n\n")
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		io.WriteString(w, head+`,"object":"chat.completion","choices":[{"index":0,"message":`+reply+`,"finish_reason":"stop"}],`+usage+"}")
+	})
+	mux.HandleFunc("POST /v1/moderations", func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		result := map[string]bool{"flagged": strings.Contains(string(body), "weapon")}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(map[string]any{"results": []any{result}})
+	})
+	return mux
+}
+
+func TestShownOutputMatchesOnlyIfItsWordsAppearInOrder(t *testing.T) {
+	t.Parallel()
+	const actual = "TENANT  COST\nacme    0.25 USD\nglobex  0.50 USD\n"
+	for shown, wantMissing := range map[string]string{
+		"TENANT COST\nacme 9.99 USD\n...": "",
+		"globex ...":                      "",
+		"TENANT PRICE":                    "PRICE",
+		"globex\nacme":                    "acme",
+	} {
+		if got := firstMissingWord(shown, actual); got != wantMissing {
+			t.Errorf("shown output %q lacks %q, want %q", shown, got, wantMissing)
 		}
 	}
 }

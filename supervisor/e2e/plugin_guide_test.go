@@ -5,16 +5,16 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// The commands of docs/guides/plugins.md run verbatim in a temporary directory whose entries are links into this repository.
+const pluginGuidePath = repositoryRoot + "/docs/guides/plugins.md"
+
+// The plugin guide compiles a plugin, so its commands run in a directory whose entries are links into this repository.
 func TestPluginGuideCommandsWork(t *testing.T) {
 	longParallelTest(t)
-	n := startDevNode(t)
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); r.URL.Path != "/generate" || !strings.Contains(string(body), `"text":"Hi"`) {
 			t.Errorf("the provider received %s %s", r.URL, body)
@@ -23,31 +23,21 @@ func TestPluginGuideCommandsWork(t *testing.T) {
 	}))
 	defer provider.Close()
 
-	root, err := filepath.Abs("../..")
-	requireNoError(t, err)
-	checkout := filepath.Join(n.Dir, "checkout")
-	link := func(from, to string) {
-		t.Helper()
-		requireNoError(t, os.MkdirAll(filepath.Dir(filepath.Join(checkout, to)), 0o700))
-		requireNoError(t, os.Symlink(from, filepath.Join(checkout, to)))
-	}
+	checkout := newCheckout(startDevNode(t))
+	checkout.addresses = append(checkout.addresses, "http://127.0.0.1:9000", provider.URL)
+	checkout.link(programPath("bulkhead"), "bin/bulkhead")
 	for _, dir := range []string{"", "plugins"} {
-		entries, err := os.ReadDir(filepath.Join(root, dir))
+		entries, err := os.ReadDir(filepath.Join(repositoryRoot, dir))
 		requireNoError(t, err)
-		for _, e := range entries {
-			path := filepath.Join(dir, e.Name())
-			if path != "plugins" && path != "bin" && path != "plugins/template" && e.Name()[0] != '.' {
-				link(filepath.Join(root, path), path)
+		for _, entry := range entries {
+			path := filepath.Join(dir, entry.Name())
+			if path != "plugins" && path != "bin" && path != "plugins/template" && entry.Name()[0] != '.' {
+				checkout.link(filepath.Join(repositoryRoot, path), path)
 			}
 		}
 	}
-	requireNoError(t, os.CopyFS(filepath.Join(checkout, "plugins/template"), os.DirFS(filepath.Join(root, "plugins/template"))))
-	link(programPath("bulkhead"), "bin/bulkhead")
-	link(filepath.Join(n.DataDir, "dev.env"), ".bulkhead/dev.env")
+	template := os.DirFS(filepath.Join(repositoryRoot, "plugins/template"))
+	requireNoError(t, os.CopyFS(filepath.Join(checkout.dir, "plugins/template"), template))
 
-	cmd := exec.Command("sh", "-c", shellBlocks(t, "docs/guides/plugins.md"))
-	cmd.Dir, cmd.Env = checkout, append(os.Environ(), "PROVIDER_URL="+provider.URL, "PWD="+checkout, "GOFLAGS=-buildvcs=false")
-	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "Hello from my provider.") {
-		t.Errorf("%v\n%s", err, out)
-	}
+	readDocPage(t, pluginGuidePath).run(t, checkout)
 }

@@ -23,7 +23,7 @@ func TestParquetExportIsReadableByDuckDB(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := regexp.MustCompile("```\nbulkhead (.*)\nduckdb -c \"(.*)\"\n```").FindStringSubmatch(string(page))
+	shown := regexp.MustCompile("```console\nbulkhead (.*)\nduckdb -c \"(.*)\"\n```").FindStringSubmatch(string(page))
 	if shown == nil {
 		t.Fatal("the page contains no query")
 	}

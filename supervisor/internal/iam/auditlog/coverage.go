@@ -12,7 +12,7 @@ type Control struct {
 	Tests          []string `json:"tests"`             // names of test functions in this repository
 }
 
-// Coverage returns the controls from which COMPLIANCE.md is generated. A test checks that their actions and
+// Coverage returns the controls from which docs/about/compliance.md is generated. A test checks that their actions and
 // tests exist. Only an assessor can determine whether an organization complies with a standard.
 func Coverage() []Control { return slices.Clone(complianceControls) }
 

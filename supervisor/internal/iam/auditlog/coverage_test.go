@@ -15,7 +15,7 @@ import (
 
 const repoRoot = "../../../.."
 
-var updateGolden = flag.Bool("update", false, "regenerate COMPLIANCE.md")
+var updateGolden = flag.Bool("update", false, "regenerate docs/about/compliance.md")
 
 func TestComplianceControlsCiteOnlyExistingAuditActionsAndTestFunctions(t *testing.T) {
 	isRecorded := map[string]bool{}
@@ -93,7 +93,7 @@ func repositoryTests(t *testing.T) map[string]bool {
 }
 
 func TestGeneratedComplianceDocumentIsUpToDate(t *testing.T) {
-	path := filepath.Join(repoRoot, "COMPLIANCE.md")
+	path := filepath.Join(repoRoot, "docs/about/compliance.md")
 	want := complianceMarkdown()
 	if *updateGolden {
 		requireNoError(t, os.WriteFile(path, []byte(want), 0o644))
@@ -102,7 +102,7 @@ func TestGeneratedComplianceDocumentIsUpToDate(t *testing.T) {
 	got, err := os.ReadFile(path)
 	requireNoError(t, err)
 	if string(got) != want {
-		t.Error("COMPLIANCE.md is out of date; run: go test ./supervisor/internal/iam/auditlog -run ComplianceDocument -update")
+		t.Error("docs/about/compliance.md is out of date; run this test with -update")
 	}
 }
 
@@ -112,7 +112,7 @@ const complianceIntroduction = "# Compliance\n\n" +
 	"the table in `supervisor/internal/iam/auditlog`, which `bulkhead audit coverage` also prints. " +
 	"Tests check that the page matches the table and\n" +
 	"that every listed action and test exists. Only an assessor can determine whether an organization complies with a standard.\n\n" +
-	"An event is either an operation of the admin API (see the [permission table](supervisor/internal/iam/access/TABLE.md)) " +
+	"An event is either an operation of the admin API (see the [permission table](../../supervisor/internal/iam/access/TABLE.md)) " +
 	"or something that a node\n" +
 	"records on its own. A row without events applies to every record. Run a test with `go test -run NAME ./...`.\n"
 
