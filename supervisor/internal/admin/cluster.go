@@ -44,6 +44,8 @@ type clusterHandlers struct {
 	membership Membership
 	nodeID     string // ID of this node
 	version    string
+
+	inferenceAddr string // listen address of this node's inference API
 }
 
 func (h *clusterHandlers) register(api *API) {
@@ -106,6 +108,7 @@ type nodeStatusInput struct {
 func (h *clusterHandlers) showNodeStatus(_ context.Context, in *nodeStatusInput) (*response[wire.Status], error) {
 	view := h.stateSnapshot()
 	status := wire.Status{Version: h.version, Node: h.nodeID, Healthy: true, Index: view.Index(), Tenants: len(view.Tenants())}
+	status.InferenceAddr = h.inferenceAddr
 	if err := h.cluster.Healthy(); err != nil {
 		status.Healthy = false
 		status.Reason = err.Error()

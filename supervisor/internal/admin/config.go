@@ -22,6 +22,8 @@ type Config struct {
 	Version string
 	Log     *zap.Logger // optional
 
+	InferenceAddr string // host:port on which this node serves the inference API; optional
+
 	Auth      authz.Config
 	Sessions  SessionConfig
 	State     StateConfig

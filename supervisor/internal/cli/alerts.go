@@ -11,9 +11,9 @@ import (
 func (a *app) alertsCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "alerts", Short: "List budget and usage alerts, newest first", Args: noArgs,
+		Use: "alerts", Short: "List budget and usage alerts, newest first", Args: noArgsOrList,
 		Long: "List the alerts of the last 40 days, newest first. A rule fires at most once a day per subject, or once a month\n" +
-			"for a monthly budget. An AlertRule object sends alerts by mail, chat or webhook.\n\nRules:\n" + a.daemonEntryPoints.AlertRules,
+			"for a monthly budget. An AlertRule object sends alerts by email, chat or webhook.\n\nRules:\n" + a.daemonEntryPoints.AlertRules,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			api, err := a.newClient()
 			if err != nil {
@@ -23,16 +23,16 @@ func (a *app) alertsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := output.NewTable("at", "tenant", "id", "rule", "seen_by", "unsent", "text")
+			t := output.NewTable("time", "tenant", "id", "rule", "acknowledged_by", "undelivered", "message")
 			for _, x := range list {
 				t.Add(formatTime(x.At), string(x.Tenant), x.ID, x.Rule, x.SeenBy, strings.Join(x.Unsent, " "), x.Text)
 			}
 			return a.print(t, list)
 		},
 	}
-	c.PersistentFlags().StringVar(&tenant, "tenant", "", "limit to this tenant")
+	c.PersistentFlags().StringVar(&tenant, "tenant", "", "show only this tenant")
 	c.AddCommand(&cobra.Command{
-		Use: "ack ID --tenant T --reason TEXT", Short: "Acknowledge an alert and lift the limits that it imposed", Args: exactArgs("ID"),
+		Use: "ack ID --tenant TENANT --reason TEXT", Short: "Acknowledge an alert and lift the limits that it imposed", Args: exactArgs("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := requireFlags(cmd, "tenant", "reason"); err != nil {
 				return err
@@ -45,7 +45,7 @@ func (a *app) alertsCommand() *cobra.Command {
 		},
 	})
 	c.AddCommand(&cobra.Command{
-		Use: "test ALERT_RULE", Short: "Send a test message through an AlertRule (with --tenant, a tenant's rule)",
+		Use: "test ALERT_RULE", Short: "Send a test notification through an AlertRule (with --tenant, a tenant's rule)",
 		Args: exactArgs("ALERT_RULE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			api, err := a.newClient()
@@ -55,7 +55,7 @@ func (a *app) alertsCommand() *cobra.Command {
 			if err := api.TestAlertRule(cmd.Context(), tenant, args[0]); err != nil {
 				return err
 			}
-			fmt.Fprintln(a.streams.Out, "The message was accepted.")
+			fmt.Fprintln(a.streams.Out, "The destination accepted the test notification.")
 			return nil
 		},
 	})
@@ -65,7 +65,7 @@ func (a *app) alertsCommand() *cobra.Command {
 func (a *app) dailyUsageReportCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "digest --tenant T", Short: "Print the daily digest of yesterday's usage", Args: noArgs,
+		Use: "digest --tenant TENANT", Short: "Print the daily digest of yesterday's usage", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
@@ -81,6 +81,6 @@ func (a *app) dailyUsageReportCommand() *cobra.Command {
 			return a.printf("%s", printableLines(digest.Text))
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "tenant (required)")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant name (required)")
 	return c
 }

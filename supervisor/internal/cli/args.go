@@ -26,12 +26,16 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	if !cmd.HasSubCommands() {
 		return commandErrorf(cmd, "unexpected argument %q", args[0])
 	}
+	return unknownCommandError(cmd, args[0])
+}
 
-	cmd.SuggestionsMinimumDistance = 2
-	if similar := cmd.SuggestionsFor(args[0]); len(similar) > 0 {
-		return usageErrorf("unknown command %q for %q; did you mean %s?", args[0], cmd.CommandPath(), strings.Join(similar, " or "))
+// noArgsOrList is noArgs for a command that lists something and is named after it, such as alerts. It also accepts the
+// word "list", which other nouns require.
+func noArgsOrList(cmd *cobra.Command, args []string) error {
+	if len(args) == 1 && args[0] == "list" {
+		return nil
 	}
-	return commandErrorf(cmd, "unknown command %q", args[0])
+	return noArgs(cmd, args)
 }
 
 // exactArgs requires one positional argument for each of the names.
@@ -73,6 +77,5 @@ func requireFlags(cmd *cobra.Command, names ...string) error {
 	case 1:
 		return commandErrorf(cmd, "%s is required", missing[0])
 	}
-	last := len(missing) - 1
-	return commandErrorf(cmd, "%s and %s are required", strings.Join(missing[:last], ", "), missing[last])
+	return commandErrorf(cmd, "%s are required", joinWords(missing, "and"))
 }

@@ -24,7 +24,8 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 	var tenant, file, key string
 	c := &cobra.Command{
 		Use:   "verify [--file FILE --key KEY]",
-		Short: "Verify the hash chain, Merkle tree and signed checkpoints of the audit log, online or from an export",
+		Short: "Verify the audit log, online or from an export",
+		Long:  "Verify the hash chain, Merkle tree and signed checkpoints of the audit log, online or from an export.",
 		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -103,7 +104,7 @@ func auditLogVerificationError(reports []auditlog.LogReport, ok bool) error {
 }
 
 func auditVerifyTable(reports []auditlog.LogReport) output.Table {
-	t := output.NewTable("log", "ok", "records", "signed", "checkpoints", "first_damaged", "why")
+	t := output.NewTable("log", "ok", "records", "signed", "checkpoints", "first_damaged", "reason")
 	for _, r := range reports {
 		first, why := "", ""
 		if len(r.Findings) > 0 {
@@ -164,7 +165,7 @@ func fetchVerifierKey(ctx context.Context, api *client.Client) (note.Verifier, e
 }
 
 func auditExportReportTable(r auditlog.BundleReport) output.Table {
-	t := output.NewTable("log", "records", "checkpoints", "first", "last", "signed_as")
+	t := output.NewTable("log", "records", "checkpoints", "first", "last", "origin")
 	const layout = "2006-01-02T15:04:05.000Z"
 	t.Add(r.Log, strconv.FormatUint(r.Records, 10), strconv.Itoa(r.Checkpoints), r.First.Format(layout), r.Last.Format(layout), r.Origin)
 	return t
@@ -172,7 +173,7 @@ func auditExportReportTable(r auditlog.BundleReport) output.Table {
 
 func (a *app) auditPublicKeyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "key", Short: "Print the public key that verifies exports; store it where it cannot be replaced", Args: noArgs,
+		Use: "key", Short: "Print the public key that verifies audit exports, statements and receipts", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			api, err := a.newClient()
 			if err != nil {
@@ -256,12 +257,12 @@ func (a *app) auditComplianceControlsCommand() *cobra.Command {
 		Use: "coverage", Short: "Map audit events to the requirements of PCI DSS, ISO 27001 and NIST 800-53", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
 			rows := auditlog.Coverage()
-			t := output.NewTable("standard", "item", "requirement", "met_by", "events", "tests")
+			t := output.NewTable("standard", "item", "requirement", "implementation", "events", "tests")
 			for _, r := range rows {
 				t.Add(r.Standard, r.Item, r.Requirement, r.Implementation, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))
 			}
 			if a.outputFlag == "" {
-				t = t.Select("standard", "item", "met_by", "events")
+				t = t.Select("standard", "item", "implementation", "events")
 				t = t.Wrap()
 			}
 			return a.print(t, rows)

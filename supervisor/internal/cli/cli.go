@@ -124,10 +124,17 @@ type app struct {
 	writeCSVBOM             bool // CSV starts with a byte order mark
 }
 
+// firstCommands are the examples of bulkhead --help.
+const firstCommands = `  bulkhead dev
+  bulkhead provider add openai --key-env OPENAI_API_KEY
+  bulkhead tenant create search --owner owner@example.com --monthly-budget 500
+  bulkhead status`
+
 func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "bulkhead",
-		Short:         "Self-hosted AI gateway with one sandboxed process per tenant",
+		Short:         "Self-hosted, multi-tenant AI gateway with one sandboxed process per tenant",
+		Example:       firstCommands,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArgs,
@@ -140,9 +147,7 @@ func (a *app) rootCommand() *cobra.Command {
 		},
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return commandErrorf(cmd, "%w", err)
-	})
+	root.SetFlagErrorFunc(explainFlagError)
 	f := root.PersistentFlags()
 	f.StringVar(&a.addr, "addr", "",
 		"comma-separated admin API addresses, tried in order (default: $BULKHEAD_ADDR, the current context, or "+client.DefaultAddr+")")
@@ -150,10 +155,10 @@ func (a *app) rootCommand() *cobra.Command {
 		"file with the admin token, mode 0600 (default: $BULKHEAD_TOKEN, $BULKHEAD_TOKEN_FILE, or the current context)")
 	f.StringVar(&a.caFile, "ca-file", "",
 		"PEM file with trusted CA certificates (default: $BULKHEAD_CA_FILE, the current context, or the system's)")
-	f.StringVar(&a.auditReason, "reason", "", "reason to record in the audit log; required by some commands")
+	f.StringVar(&a.auditReason, "reason", "", "reason to record in the audit log; some commands require it")
 	f.VarP(&a.outputFlag, "output", "o",
 		"output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
-	f.BoolVar(&a.writeCSVBOM, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
+	f.BoolVar(&a.writeCSVBOM, "excel", false, "with -o csv, write a UTF-8 BOM, which Excel needs to detect the encoding")
 	root.SetOut(a.streams.Out) // The completion commands capture the writer when they are created.
 	a.addCommands(root)
 	a.addCompletions(root)

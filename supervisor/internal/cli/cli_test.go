@@ -129,7 +129,7 @@ func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 		t.Errorf("credential in the state: %q, %v", plain, err)
 	}
 	out = s.mustRun("get", "tenants")
-	if out != "KIND    TENANT  PROJECT  NAME  ABOUT\nTenant  -       -        acme  standard, owner@acme.example\n" {
+	if out != "KIND    TENANT  PROJECT  NAME  SUMMARY\nTenant  -       -        acme  standard, owner@acme.example\n" {
 		t.Errorf("get table:\n%s", out)
 	}
 	var doc struct {
@@ -156,7 +156,7 @@ func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 		t.Errorf("the credential was kept after the provider's address changed: %+v", o.Spec.(*manifest.Provider))
 	}
 	s.mustFail(cli.ExitFailure, "Project acme/web", "delete", "Route", "fast", "--tenant", "acme")
-	s.mustFail(cli.ExitFailure, "there is no Route nope", "get", "route", "nope")
+	s.mustFail(cli.ExitFailure, `Route "nope" was not found`, "get", "route", "nope")
 	s.mustRun("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.mustFail(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.stdin = strings.Split(acmeManifest, "---")[0]
@@ -227,7 +227,6 @@ func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	if strings.Count(list, "\n") != 3 || strings.Contains(list, k["key"]) || strings.Contains(list, next["key"]) {
 		t.Errorf("list:\n%s", list)
 	}
-	s.mustFail(cli.ExitUsage, "--service-account is required", create[:8]...)
 	s.mustFail(cli.ExitFailure, `no environment "dev"`, "key", "create", "--tenant",
 		"acme", "--project", "web", "--env", "dev", "--service-account", "bot")
 	s.mustFail(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
@@ -450,20 +449,20 @@ func TestInvalidCommandLinesExitWithUsageError(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	for want, args := range map[string][]string{
-		`unknown command "frobnicate"`:                     {"frobnicate"},
-		`unknown flag: --color`:                            {"get", "all", "--color"},
-		`unknown format "xml"; use table`:                  {"get", "all", "-o", "xml"},
-		`expected KIND [NAME]`:                             {"get"},
-		`unknown kind "planet"; use one of all,`:           {"get", "planet"},
-		`expected KIND NAME`:                               {"delete", "Route"},
-		`KIND cannot be all`:                               {"delete", "all", "x"},
-		`a subcommand is required: create, rotate, revoke`: {"key"},
-		`unknown command "burn"`:                           {"key", "burn"},
-		`expected ID`:                                      {"key", "revoke"},
-		`--file is required`:                               {"apply"},
-		`expected NAME PATH`:                               {"plugin", "add", "x"},
-		`--limit: expected a positive number`:              {"logs", "--tenant", "acme", "--limit", "0"},
-		`invalid argument`:                                 {"logs", "--tenant", "acme", "--limit", "x"},
+		`unknown command "frobnicate"`:                  {"frobnicate"},
+		`unknown flag: --color`:                         {"get", "all", "--color"},
+		`unknown format "xml"; use table`:               {"get", "all", "-o", "xml"},
+		`expected KIND [NAME]`:                          {"get"},
+		`unknown kind "planet"; use one of all,`:        {"get", "planet"},
+		`expected KIND NAME`:                            {"delete", "Route"},
+		`KIND cannot be all`:                            {"delete", "all", "x"},
+		`a subcommand is required: create, get, import`: {"key"},
+		`unknown command "burn"`:                        {"key", "burn"},
+		`expected ID`:                                   {"key", "revoke"},
+		`--file is required`:                            {"apply"},
+		`expected NAME PATH`:                            {"plugin", "add", "x"},
+		`--limit: expected a positive number`:           {"logs", "--tenant", "acme", "--limit", "0"},
+		`invalid argument`:                              {"logs", "--tenant", "acme", "--limit", "x"},
 	} {
 		s.mustFail(cli.ExitUsage, want, args...)
 	}

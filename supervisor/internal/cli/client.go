@@ -43,7 +43,8 @@ func (a *app) adminToken(addrs []string) (string, error) {
 	token, err := a.sessionToken(context.Background(), addrs)
 	if errors.Is(err, signin.ErrNoSession) {
 		return "", usageErrorf(
-			"no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or run bulkhead login")
+			"no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or run bulkhead login\n" +
+				"  for a node that bulkhead dev started: . ./.bulkhead/dev.env")
 	}
 	return token, err
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return newCommandGroup("cluster", "Manage the cluster",
+	return newCommandGroup("cluster", "Set up, inspect, back up and repair a cluster",
 		a.clusterInitCommand(), a.clusterJoinTokenCommand(), a.clusterJoinCommand(), a.clusterStatusCommand(),
 		a.clusterDrainCommand(), a.transferLeadershipCommand(), a.clusterRemoveCommand(),
 		a.snapshotCommand(), a.keySharesCommand(), a.clusterRekeyCommand(), a.clusterRecoverCommand())
@@ -82,7 +82,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 				return err
 			}
 			fmt.Fprintln(a.streams.Out)
-			return a.listTenants(cmd.Context(), false)
+			return a.printTenantPlacement(cmd.Context(), api)
 		},
 	}
 }
@@ -100,7 +100,7 @@ func (a *app) printClusterSummary(st *wire.ClusterStatus) {
 	}
 	for _, n := range st.Nodes {
 		if len(n.Missing) > 0 {
-			missing := strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "all replicas, as far as is known", 1)
+			missing := strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "all replicas (or has not reported them yet)", 1)
 			fmt.Fprintf(out, "%s is missing %s\n", output.Printable(n.ID), output.Printable(missing))
 		}
 		if len(n.Cooldown) > 0 {
@@ -183,7 +183,7 @@ func (a *app) transferLeadershipCommand() *cobra.Command {
 func (a *app) clusterRemoveCommand() *cobra.Command {
 	var acceptLoss bool
 	c := &cobra.Command{
-		Use: "remove NODE", Short: "Permanently remove a node, provided that at least two live voters remain", Args: exactArgs("NODE"),
+		Use: "remove NODE", Short: "Permanently remove a node; at least two live voters must remain", Args: exactArgs("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			api, err := a.newClient()
 			if err != nil {

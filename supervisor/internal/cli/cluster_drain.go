@@ -21,7 +21,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 		Args: exactArgs("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if off && wait {
-				return usageErrorf("drain: --wait and --off cannot be used together")
+				return usageErrorf("--wait and --off cannot be used together")
 			}
 			if timeout <= 0 {
 				return usageErrorf("--timeout: expected a positive duration")
@@ -46,7 +46,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 			return a.print(t.Select("node", "state", "tenants"), n)
 		},
 	}
-	c.Flags().BoolVar(&off, "off", false, "stop draining and accept tenants again")
+	c.Flags().BoolVar(&off, "off", false, "stop draining the node")
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the node has no tenants")
 	durationVar(c.Flags(), &timeout, "timeout", 30*time.Minute, "maximum time to wait; draining continues afterwards")
 	return c

@@ -82,8 +82,14 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 			return output.Write(a.streams.Out,
 				fmt.Appendf(nil, "node %s has joined; start it with: bulkhead server --config %s\n", output.Printable(cfg.NodeID), path))
 		})
+	c.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if file != "" {
+			return nil
+		}
+		return requireFlags(cmd, "config", "token")
+	}
 	f := c.Flags()
-	f.StringVar(&token, "token", "", "token from bulkhead cluster token; - reads it from standard input")
+	f.StringVar(&token, "token", "", "join token, or - to read it from standard input (required unless --token-from is set)")
 	f.StringVar(&file, "token-from", "", "file with the token, which keeps it out of the process list")
 	f.StringSliceVar(&peers, "peer", nil, "additional cluster address (host:port) of a member; may be repeated")
 	return c
@@ -93,10 +99,8 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 func (a *app) readJoinToken(token, file string) (string, error) {
 	var in io.Reader = strings.NewReader(token)
 	switch {
-	case token == "" && file == "":
-		return "", usageErrorf("bulkhead cluster join: --token is required")
 	case token != "" && file != "":
-		return "", usageErrorf("bulkhead cluster join: --token and --token-from cannot be used together")
+		return "", usageErrorf("--token and --token-from cannot be used together")
 	case token == "-":
 		in = a.streams.In
 	case file != "":
@@ -146,7 +150,7 @@ func (a *app) clusterRekeyCommand() *cobra.Command {
 
   bulkhead cluster rekey --next /etc/bulkhead/server.yaml > next.key     # a new key, followed by the current key
   (replace the cluster key file of every node with next.key)
-  bulkhead cluster rekey --reason WHY                                    # re-encrypt all secrets with the new key
+  bulkhead cluster rekey --reason TEXT                                    # re-encrypt all secrets with the new key
   (remove the second line of each key file, then run the command again to confirm that the old key is unused)
 
 Nodes reread the key file when the command runs. If they use systemd credentials, restart them one by one first.`,

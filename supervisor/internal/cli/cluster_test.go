@@ -104,7 +104,7 @@ func TestCommandsForAStoppedNodeDelegateToTheClusterOpsInterface(t *testing.T) {
 		"join", "--config", path, "--token", "a", "--token-from", "b")
 	s.mustFail(cli.ExitFailure, "contains whitespace", "cluster", "join", "--config", path, "--token", "a b")
 	s.mustFail(cli.ExitUsage,
-		"a subcommand is required: init, token, join, status, drain, transfer, remove, snapshot, shares, rekey, recover", "cluster")
+		"a subcommand is required: drain, init, join", "cluster")
 	o.err = errors.New("the node runs")
 	s.mustFail(cli.ExitFailure, "the node runs", "cluster", "init", "--config", path)
 }

@@ -17,8 +17,8 @@ func (a *app) helpSections() []helpSection {
 	section := func(title string, commands ...*cobra.Command) helpSection { return helpSection{title, commands} }
 	return []helpSection{
 		section("Getting started",
-			a.devCommand(),
-			a.consoleCommand(),
+			suggestedFor(a.devCommand(), "init", "setup", "start", "run", "up", "demo"),
+			suggestedFor(a.consoleCommand(), "ui", "dashboard"),
 		),
 		section("Providers and models",
 			a.providerCommand(),
@@ -29,13 +29,14 @@ func (a *app) helpSections() []helpSection {
 			a.systemInstructionsCommand(),
 		),
 		section("Tenants and API keys",
-			a.tenantCommand(),
+			suggestedFor(a.tenantCommand(), "team", "teams"),
 			a.keyCommand(),
-			a.limitsCommand(),
+			suggestedFor(a.limitsCommand(), "budget", "budgets", "quota"),
 		),
 		section("Manifests",
-			a.applyCommand(),
-			a.getCommand(),
+			suggestedFor(a.applyCommand(), "edit", "update"),
+			suggestedFor(a.getCommand(), "describe"),
+			suggestedFor(a.listCommand(), "ls"),
 			a.deleteCommand(),
 			a.explainManifestFieldsCommand(),
 			a.schemaCommand(),
@@ -48,7 +49,7 @@ func (a *app) helpSections() []helpSection {
 			a.alertsCommand(),
 		),
 		section("Usage and billing",
-			a.usageCommand(),
+			suggestedFor(a.usageCommand(), "cost", "spend", "billing"),
 			a.statementCommand(),
 			a.receiptCommand(),
 			a.reconcileInvoicesCommand(),
@@ -62,7 +63,7 @@ func (a *app) helpSections() []helpSection {
 			a.auditCommand(),
 		),
 		section("Nodes and clusters",
-			a.serverCommand(),
+			suggestedFor(a.serverCommand(), "start", "run"),
 			a.clusterCommand(),
 			a.doctorCommand(),
 			a.upgradeCommand(),
@@ -87,6 +88,7 @@ func (a *app) addCommands(root *cobra.Command) {
 			root.AddCommand(c)
 		}
 	}
+	a.addKindCommands(root)
 	root.SetHelpCommandGroupID(otherCommandsTitle)
 
 	// Cobra's completion command exits with 0 for an unknown shell, so replace it with a parent command that reports
@@ -106,7 +108,7 @@ func newCommandGroup(use, short string, commands ...*cobra.Command) *cobra.Comma
 		Use: use, Short: short, Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var names []string
-			for _, c := range commands {
+			for _, c := range cmd.Commands() {
 				names = append(names, c.Name())
 			}
 			return commandErrorf(cmd, "a subcommand is required: %s", strings.Join(names, ", "))

@@ -19,7 +19,7 @@ func (a *app) confirm(ctx context.Context, yes bool) error {
 		return err
 	}
 	if reply = strings.ToLower(reply); reply != "y" && reply != "yes" {
-		return errors.New("nothing was done")
+		return errors.New("canceled; nothing was changed")
 	}
 	return nil
 }
@@ -28,8 +28,7 @@ func (a *app) confirm(ctx context.Context, yes bool) error {
 // a usage error. If ctx ends first, the read is abandoned, which is harmless because the process exits.
 func (a *app) prompt(ctx context.Context, question string) (string, error) {
 	if !a.isInteractive() {
-		return "", usageErrorf(
-			"nothing was done: confirmation requires a terminal; use --yes to skip it")
+		return "", usageErrorf("nothing was changed: confirmation requires a terminal; use --yes to skip it")
 	}
 	fmt.Fprint(a.streams.Err, question)
 	line := make(chan string, 1)
@@ -42,7 +41,7 @@ func (a *app) prompt(ctx context.Context, question string) (string, error) {
 		return text, nil
 	case <-ctx.Done():
 		fmt.Fprintln(a.streams.Err)
-		return "", fmt.Errorf("nothing was done: %w", ctx.Err())
+		return "", fmt.Errorf("nothing was changed: %w", ctx.Err())
 	}
 }
 

@@ -34,7 +34,7 @@ func (a *app) consoleCommand() *cobra.Command {
 func (a *app) overviewCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "overview", Short: "Show today's spending compared with yesterday and the budgets, and the latency", Args: noArgs,
+		Use: "overview", Short: "Show today's spend, budgets and latency, compared with yesterday", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var o struct {
 				wire.Overview
@@ -53,7 +53,7 @@ func (a *app) overviewCommand() *cobra.Command {
 				return err
 			}
 
-			t := output.NewTable("tenant", "cost", "cost_before", "budget", "currency", "requests", "served", "p50_ms", "p99_ms")
+			t := output.NewTable("tenant", "cost", "cost_yesterday", "budget", "currency", "requests", "served", "p50_ms", "p99_ms")
 			for _, s := range append(o.Top, o.Totals...) {
 				var budget, p50, p99 string
 				if s.Budget != nil {
@@ -68,7 +68,7 @@ func (a *app) overviewCommand() *cobra.Command {
 			return a.print(t, o)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "show only this tenant")
 	return c
 }
 

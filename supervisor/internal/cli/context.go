@@ -84,7 +84,7 @@ func (a *app) contextCommand() *cobra.Command {
 			}
 			return nil
 		}),
-		&cobra.Command{Use: "list", Short: "List the contexts; a star marks the current context",
+		&cobra.Command{Use: "list", Short: "List the contexts; an asterisk marks the current context",
 			Args: noArgs, RunE: func(*cobra.Command, []string) error {
 				c, err := a.loadContexts()
 				if err != nil {
@@ -112,7 +112,7 @@ func (a *app) contextEditCommand(use, short string, edit func(c *contextsFile, n
 			return err
 		}
 		if _, ok := c.Contexts[args[0]]; !ok && cmd.Name() != "add" {
-			return fmt.Errorf("there is no context %q; see bulkhead context list", args[0])
+			return fmt.Errorf("context %q was not found; see bulkhead context list", args[0])
 		}
 		if err := edit(&c, args[0]); err != nil {
 			return err

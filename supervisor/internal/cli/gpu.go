@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) gpuCommand() *cobra.Command {
-	return newCommandGroup("gpu", "Manage GPUs and the slices that model servers run on", a.gpuListCommand(),
+	return newCommandGroup("gpu", "Inspect GPUs, GPU slices and hosted models", a.gpuListCommand(),
 		a.gpuSlicesCommand(), a.gpuPlanCommand(), a.gpuModelsCommand(), a.gpuPrepareCommand())
 }
 
@@ -33,7 +33,7 @@ func (a *app) gpuListCommand() *cobra.Command {
 			for _, n := range all.Nodes {
 				health := "ok"
 				if !n.Alive {
-					health = "the node is down"
+					health = "node down"
 				}
 				t.Add(n.Node, "", "host", "", "", health, formatGPUAllocations(n.Taken, ""), formatResources(n.Free))
 				for _, c := range n.GPUs {
@@ -67,7 +67,7 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 			return a.print(t, list)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "show only this tenant")
 	return c
 }
 

@@ -38,7 +38,7 @@ func (a *app) gpuModelsCommand() *cobra.Command {
 			return a.print(t, list)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "tenant (required)")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant name (required)")
 	c.Flags().StringVar(&log, "log", "", "print the last 64 KiB of output from this model's servers")
 	return c
 }

@@ -48,7 +48,7 @@ func (a *app) logAccessGrantCreateCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "tenant (required)")
+	f.StringVar(&tenant, "tenant", "", "tenant name (required)")
 	f.StringVar(&g.To, "to", "", "email address of the user (required)")
 	f.Func("env", "restrict the grant to this environment; may be repeated", func(s string) error {
 		var e envFlag
@@ -79,7 +79,7 @@ func (a *app) logAccessGrantListCommand() *cobra.Command {
 			return a.print(logAccessGrantTable(list.Grants...), list.Grants)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "tenant (required)")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant name (required)")
 	return c
 }
 
@@ -98,12 +98,12 @@ func (a *app) logAccessGrantRevokeCommand() *cobra.Command {
 			return api.RevokeGrant(cmd.Context(), tenant, args[0])
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "tenant (required)")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant name (required)")
 	return c
 }
 
 func logAccessGrantTable(grants ...wire.Grant) output.Table {
-	t := output.NewTable("id", "tenant", "to", "scope", "envs", "by", "reason", "created_at", "expires_at", "live")
+	t := output.NewTable("id", "tenant", "to", "scope", "envs", "granted_by", "reason", "created_at", "expires_at", "active")
 	for _, g := range grants {
 		t.Add(g.ID, string(g.Tenant), g.To, g.Scope, cmp.Or(strings.Join(g.Envs, " "), "all"), g.By, g.Reason,
 			formatTime(g.CreatedAt), formatTime(g.ExpiresAt), strconv.FormatBool(g.Live))

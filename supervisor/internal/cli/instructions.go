@@ -71,8 +71,8 @@ func (a *app) systemInstructionsCommand() *cobra.Command {
 	f.StringVar(&prompts, "prompts", "", "file with one prompt per line (required)")
 	f.StringVar(&model, "model", "", "model to send the prompts to (required)")
 	f.StringArrayVar(&keys, "key-file", nil, "file with an API key; repeat for each column (required)")
-	f.StringVar(&url, "url", "", "address of the inference API (default $BULKHEAD_URL)")
-	return newCommandGroup("instructions", "Test instructions before rolling them out", test)
+	f.StringVar(&url, "url", "", "address of the inference API (default: $BULKHEAD_URL)")
+	return newCommandGroup("instructions", "Inspect and test system prompts (Instructions)", test)
 }
 
 // completePrompt sends prompt as a chat completion. It returns the model's text or, if the request is

@@ -17,11 +17,15 @@ import (
 )
 
 func (a *app) keyCommand() *cobra.Command {
-	return newCommandGroup("key", "Manage API keys",
-		a.keyCreateCommand(), a.keyRotateCommand(), a.keyRevokeCommand(),
+	c := newCommandGroup("key", "Create, rotate and revoke API keys",
+		suggestedFor(a.keyCreateCommand(), "add", "new", "generate"),
+		a.keyRotateCommand(),
+		suggestedFor(a.keyRevokeCommand(), "delete", "remove"),
 		a.keyActionCommand("suspend", "Suspend a key on all nodes until it is resumed", (*client.Client).SuspendKey),
 		a.keyActionCommand("resume", "Resume a suspended key", (*client.Client).ResumeKey),
-		a.keyListCommand(), a.keyRotationsCommand(), a.redeemKeyLinkCommand(), a.keyImportCommand())
+		a.keyListCommand(), a.keyGetCommand(), a.keyRotationsCommand(), a.redeemKeyLinkCommand(), a.keyImportCommand())
+	c.Aliases = []string{"keys"}
+	return c
 }
 
 func (a *app) keyCreateCommand() *cobra.Command {
@@ -30,9 +34,9 @@ func (a *app) keyCreateCommand() *cobra.Command {
 	var expires, wrap time.Duration
 	var limits func() *manifest.Limits
 	c := &cobra.Command{
-		Use: "create", Short: "Create a service account key or a personal key; it is shown only once", Args: noArgs,
+		Use: "create --tenant TENANT", Short: "Create an API key, which is shown only once", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := requireFlags(cmd, "tenant", "project", "env", "service-account"); err != nil {
+			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
 			k.Tenant = bulkhead.TenantID(tenant)
@@ -47,14 +51,14 @@ func (a *app) keyCreateCommand() *cobra.Command {
 			if k.WrapSeconds, err = wholeSeconds("wrap", wrap); err != nil {
 				return err
 			}
-			return a.createAndPrintKey(func(api *client.Client) (wire.KeyCreated, error) { return api.CreateKey(cmd.Context(), k) })
+			return a.createAndPrintKey(func(api *client.Client) (wire.KeyCreated, error) { return a.createKey(cmd.Context(), api, k) })
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "tenant (required)")
-	f.StringVar(&k.Project, "project", "", "project (required)")
-	f.Var((*envFlag)(&k.Env), "env", "environment: prod, test or sandbox (required)")
-	f.StringVar(&k.ServiceAccount, "service-account", "", "service account that the key belongs to (required)")
+	f.StringVar(&tenant, "tenant", "", "tenant name (required)")
+	f.StringVar(&k.Project, "project", "", "project (default: the tenant's only project)")
+	f.Var((*envFlag)(&k.Env), "env", "environment (default: the project's only environment, or its only production environment)")
+	f.StringVar(&k.ServiceAccount, "service-account", "", "service account that the key belongs to (default: the project's only one)")
 	f.StringVar(&k.Owner, "owner", "", "email address of the key's owner (default: the service account's owner, or you for a personal key)")
 	f.StringVar(&k.Label, "label", "", "free-text description")
 	f.StringVar(&k.Service, "service", "", "name of the service that uses the key (default: that of the service account)")
@@ -67,6 +71,21 @@ func (a *app) keyCreateCommand() *cobra.Command {
 	durationVar(f, &wrap, "wrap", 0, oneTimeLinkFlagHelp)
 	limits = addKeyLimitFlags(c)
 	return c
+}
+
+// createKey creates a key, with defaults for the parts of its scope that req omits. It tells a human reader the scope if
+// it chose any part.
+func (a *app) createKey(ctx context.Context, api *client.Client, req wire.CreateKey) (wire.KeyCreated, error) {
+	usesDefaults := req.Project == "" || req.Env == "" || req.ServiceAccount == ""
+	if err := completeKeyScope(ctx, api, &req); err != nil {
+		return wire.KeyCreated{}, err
+	}
+	created, err := api.CreateKey(ctx, req)
+	if err == nil && usesDefaults && a.isTableOutput() {
+		fmt.Fprintf(a.streams.Err, "Created a key for project %s, environment %s and service account %s.\n",
+			req.Project, req.Env, req.ServiceAccount)
+	}
+	return created, err
 }
 
 const oneTimeLinkFlagHelp = "print a single-use link to the key instead of the key, valid for this long, such as 1h"
@@ -187,7 +206,32 @@ func (a *app) keyListCommand() *cobra.Command {
 			return a.printKeys(list.Keys, list.Keys)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "show only this tenant")
+	return c
+}
+
+func (a *app) keyGetCommand() *cobra.Command {
+	var tenant string
+	c := &cobra.Command{
+		Use: "get ID", Short: "Show an API key without its secret", Args: keyIDArg,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			api, err := a.newClient()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListKeys(cmd.Context(), tenant)
+			if err != nil {
+				return err
+			}
+			for _, key := range list.Keys {
+				if string(key.ID) == args[0] {
+					return a.printKeys([]wire.Key{key}, key)
+				}
+			}
+			return fmt.Errorf("key %q was not found; see bulkhead key list", args[0])
+		},
+	}
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant of the key")
 	return c
 }
 
@@ -206,7 +250,7 @@ func keyTable(keys ...wire.Key) output.Table {
 		"label", "service", "personal", "sources", "created_by", "last_used", "requests", "successor", "predecessor", "state",
 	}}
 	for _, k := range keys {
-		state := "live"
+		state := "active"
 		switch {
 		case !k.RevokedAt.IsZero():
 			state = "revoked"

@@ -23,7 +23,7 @@ func (a *app) keyRevokeCommand() *cobra.Command {
 	var tenant string
 	var yes bool
 	c := &cobra.Command{
-		Use: "revoke ID", Short: "Permanently revoke a key, or all keys of a user or service account, on all nodes",
+		Use: "revoke ID", Short: "Revoke a key, or all keys of a user or service account",
 		Args: func(cmd *cobra.Command, args []string) error {
 			many := selector.Owner != "" || selector.ServiceAccount != ""
 			switch {
@@ -106,7 +106,7 @@ func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant st
 	}
 	for _, k := range keys {
 		if k.RevokedAt.IsZero() {
-			fmt.Fprintf(a.streams.Err, "bulkhead: kept %s because the service %s needs it. If %s knew the key, rotate it.\n",
+			fmt.Fprintf(a.streams.Err, "bulkhead: %s was not revoked because it belongs to service account %s. If %s knew the key, rotate it.\n",
 				k.ID, k.ServiceAccount, selector.Owner)
 		}
 	}
@@ -164,7 +164,7 @@ func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []str
 
 func (a *app) redeemKeyLinkCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "unwrap TOKEN", Short: "Redeem a single-use link and print its key; use - to read the token from standard input",
+		Use: "unwrap TOKEN", Short: "Redeem a one-time key link; use - to read the token from standard input",
 		Args: exactArgs("TOKEN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := a.standardOutputFormat(); err != nil {
@@ -223,7 +223,7 @@ func (a *app) keyRotationsCommand() *cobra.Command {
 				return err
 			}
 			t := output.NewTable("id", "successor", "tenant", "project", "env", "service_account",
-				"owner", "rotated_at", "ends_at", "last_used", "in_use", "requests_since")
+				"owner", "rotated_at", "expires_at", "last_used", "in_use", "requests_since")
 			for _, r := range list.Rotations {
 				t.Add(string(r.ID), string(r.Successor), string(r.Tenant), r.Project, r.Env, r.ServiceAccount, r.Owner,
 					formatTime(r.RotatedAt), formatTime(r.EndsAt), formatTime(r.LastUsed),
@@ -232,6 +232,6 @@ func (a *app) keyRotationsCommand() *cobra.Command {
 			return a.print(t, list.Rotations)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "show only this tenant")
 	return c
 }

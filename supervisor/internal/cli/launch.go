@@ -22,9 +22,9 @@ type launchCheckOptions struct {
 
 func (o *launchCheckOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.BoolVar(&o.enabled, "launch", false, "check with real requests that teams are ready for production")
-	f.StringArrayVar(&o.teams, "team", nil, "with --launch, a team as TENANT/PROJECT; may be repeated")
-	f.StringVar(&o.gatewayURL, "url", "", "with --launch, the address of the inference API (default $BULKHEAD_URL)")
+	f.BoolVar(&o.enabled, "launch", false, "check with real requests that projects are ready for production")
+	f.StringArrayVar(&o.teams, "team", nil, "with --launch, the project to check, as TENANT/PROJECT; may be repeated")
+	f.StringVar(&o.gatewayURL, "url", "", "with --launch, the address of the inference API (default: $BULKHEAD_URL)")
 	f.StringVar(&o.model, "model", "", "with --launch, the model to use (default: a model that the environments allow)")
 	f.BoolVar(&o.skipConfirmation, "yes", false, "with --launch, do not ask for confirmation")
 }
@@ -77,7 +77,7 @@ func (a *app) newLaunchChecker(ctx context.Context, url, model string) (*launchc
 
 // printFindings prints findings and sets the exit status if any check has failed.
 func (a *app) printFindings(findings []launchcheck.Finding) error {
-	t := output.NewTable("team", "env", "check", "result", "why")
+	t := output.NewTable("project", "env", "check", "result", "detail")
 	for _, f := range findings {
 		t.Add(f.Team, f.Env, f.Check, string(f.Result), f.Detail)
 		if f.Result == launchcheck.Failed {

@@ -19,7 +19,7 @@ import (
 func (a *app) limitsCommand() *cobra.Command {
 	var q wire.LimitsQuery
 	c := &cobra.Command{
-		Use: "limits", Short: "Show all rate limits and budgets, how much is used and left, and when they reset", Args: noArgs,
+		Use: "limits", Short: "Show a tenant's rate limits and budgets with their current usage", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			api, err := a.newClient()
 			if err != nil {
@@ -54,9 +54,10 @@ func (a *app) printLimitClosestToExhaustion(ctx context.Context, api *client.Cli
 	if len(list) == 0 {
 		return nil
 	}
-	c := &list[0]
-	return a.printf("\nNearest limit: %s of %s, %.0f%% used, %s of %s left. See bulkhead limits --tenant %s\n",
-		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Utilization, truncateDecimal(c.Remaining), truncateDecimal(c.Max), tenant)
+	limit := &list[0]
+	_, _, remaining := formatLimitAmounts(limit)
+	return a.printf("\nMost used limit: %s of %s, %.0f%% used, %s of %s remaining. See bulkhead limits --tenant %s\n",
+		limit.Limit, strings.TrimSpace(limit.Level+" "+limit.Name), 100*limit.Utilization, remaining, limit.Max, tenant)
 }
 
 // onlyAccessibleTenant returns the name of the only tenant that the caller can access, or a usage error.
@@ -71,7 +72,7 @@ func onlyAccessibleTenant(cmd *cobra.Command, api *client.Client) (string, error
 	return list.Objects[0].Name, nil
 }
 
-// printLimits prints limits. The table format is abbreviated to fit into 100 columns.
+// printLimits prints limits. The table format is abbreviated to fit into 120 columns.
 func (a *app) printLimits(list []control.LimitStatus) error {
 	if !a.isTableOutput() {
 		t := output.NewTable("level", "name", "limit", "max", "used", "held", "left", "share", "resets_at")
@@ -81,25 +82,40 @@ func (a *app) printLimits(list []control.LimitStatus) error {
 		}
 		return a.print(t, list)
 	}
-	t := output.NewTable("scope", "limit", "max", "used", "held", "left", "full", "resets")
+
+	const maxScopeLength = 34
+	t := output.NewTable("scope", "type", "limit", "used", "reserved", "remaining", "used_%", "resets_in")
 	for _, c := range list {
 		// Drop the first word of "policy alert ID" and "key ID", so that key and alert IDs are not truncated.
 		scope := []rune(strings.TrimPrefix(strings.Replace(c.Level+" "+c.Name, "policy alert ", "alert ", 1), "key "))
-		if len(scope) > 26 {
-			scope = append(scope[:25], '…')
+		if len(scope) > maxScopeLength {
+			scope = append(scope[:maxScopeLength-1], '…')
 		}
-		t.Add(string(scope), c.Limit, truncateDecimal(c.Max), truncateDecimal(c.Used), truncateDecimal(c.Reserved),
-			truncateDecimal(c.Remaining), fmt.Sprintf("%.0f%%", 100*c.Utilization), formatTimeUntil(c.ResetsAt))
+		used, reserved, remaining := formatLimitAmounts(&c)
+		t.Add(string(scope), c.Limit, c.Max, used, reserved, remaining, fmt.Sprintf("%.0f%%", 100*c.Utilization), formatTimeUntil(c.ResetsAt))
 	}
 	return a.print(t, nil)
 }
 
-// truncateDecimal cuts a decimal number after four decimal places.
-func truncateDecimal(amount string) string {
-	if i := strings.IndexByte(amount, '.'); i >= 0 {
-		return amount[:min(len(amount), i+5)]
+// formatLimitAmounts rounds the amounts of a budget to the same number of decimal places, which is enough to show the
+// smallest of them, so that none that is above zero reads as zero. It returns counts unchanged.
+func formatLimitAmounts(limit *control.LimitStatus) (used, reserved, remaining string) {
+	places := 0
+	for _, amount := range []string{limit.Used, limit.Reserved, limit.Remaining} {
+		if _, fraction, isDecimal := strings.Cut(amount, "."); isDecimal {
+			places = max(places, min(len(fraction), decimalPlaces(parseNumber(amount))))
+		}
 	}
-	return amount
+	used = parseNumber(limit.Used).FloatString(places)
+	reserved = parseNumber(limit.Reserved).FloatString(places)
+
+	// The remainder absorbs the rounding errors, so that the three amounts add up as before.
+	left := parseNumber(limit.Remaining)
+	if left.Sign() > 0 {
+		left.Add(left, parseNumber(limit.Used)).Sub(left, parseNumber(used))
+		left.Add(left, parseNumber(limit.Reserved)).Sub(left, parseNumber(reserved))
+	}
+	return used, reserved, left.FloatString(places)
 }
 
 // formatTimeUntil formats the time until t, such as 2d3h, 3h20m or 45s. It returns "" for the zero time.

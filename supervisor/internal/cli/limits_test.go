@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// The table stays within 100 columns even for long names. CSV and JSON are not abbreviated.
+// The table stays within 120 columns even for long names. CSV and JSON are not abbreviated.
 func TestLimitsTableFitsTerminal(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("scoring", 9) + "/" + strings.Repeat("nightly", 9)
@@ -29,12 +29,12 @@ func TestLimitsTableFitsTerminal(t *testing.T) {
 	s := shellWithStubLog(t, 1, func(int) any { return list })
 	status, out, errs := s.run("limits", "--tenant", "fraud")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
-	if status != cli.ExitOK || len(lines) != 6 || !strings.HasPrefix(lines[5], "alert 8b7af9c2ce995bcf ") || !strings.Contains(lines[2],
-		"431.1234  0.25  68.6265") || !strings.Contains(lines[2], "30d0h") || !strings.HasSuffix(strings.TrimSpace(lines[4]), "-") {
+	if status != cli.ExitOK || len(lines) != 6 || !strings.HasPrefix(lines[5], "alert 8b7af9c2ce995bcf ") || !strings.Contains(strings.Join(strings.Fields(lines[2]), " "),
+		"431.12 0.25 68.63") || !strings.Contains(lines[2], "30d0h") || !strings.HasSuffix(strings.TrimSpace(lines[4]), "-") {
 		t.Errorf("exit %d %s\n%s", status, errs, out)
 	}
 	for _, line := range lines {
-		if utf8.RuneCountInString(line) > 100 {
+		if utf8.RuneCountInString(line) > 120 {
 			t.Errorf("%d columns: %s", utf8.RuneCountInString(line), line)
 		}
 	}
@@ -46,5 +46,16 @@ func TestLimitsTableFitsTerminal(t *testing.T) {
 	if _, out, _ = s.run("limits", "--tenant", "fraud", "-o", "json"); json.Unmarshal([]byte(out), &back) != nil ||
 		len(back) != 5 || back[0].Name != long {
 		t.Errorf("json: %s", out)
+	}
+}
+
+func TestSmallSpendIsNotShownAsZero(t *testing.T) {
+	t.Parallel()
+	list := []control.LimitStatus{
+		{Level: "tenant", Name: "acme", Limit: "cost per day", Max: "25.00", Used: "0.00001225", Reserved: "0.00", Remaining: "24.99998775"},
+	}
+	out := shellWithStubLog(t, 1, func(int) any { return list }).mustRun("limits", "--tenant", "acme")
+	if want := "25.00 0.0000123 0.0000000 24.9999877"; !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+		t.Errorf("want %s in\n%s", want, out)
 	}
 }

@@ -22,7 +22,7 @@ func (a *app) loginCommand() *cobra.Command {
 	var issuer, issuerCA string
 	var device, noOpen bool
 	c := &cobra.Command{
-		Use: "login", Short: "Sign in through your identity provider, with a local browser or a device code", Args: noArgs,
+		Use: "login", Short: "Sign in with single sign-on (SSO), using a browser or a device code", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			addrs, err := a.adminAddrs()
 			if err != nil {
@@ -50,7 +50,7 @@ func (a *app) loginCommand() *cobra.Command {
 			if err := signin.Save(a.sessionFile(), s); err != nil {
 				return err
 			}
-			fmt.Fprintln(a.streams.Err, "Signed in at "+s.Issuer+".")
+			fmt.Fprintln(a.streams.Err, "Signed in with "+s.Issuer+".")
 			return nil
 		},
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // usageAccuracyLegend explains the markers that requestLogSummaryCells puts before tokens and costs.
-const usageAccuracyLegend = "~ estimated by the gateway, ! implausible provider usage was capped, <= upper bound, ? unknown"
+const usageAccuracyLegend = "~ estimated by the gateway, ! implausible usage was discarded, <= upper bound, ? unknown"
 
 // failedAttemptsField is the JSON name of the only field of a log line that is a list: the request's failed upstream
 // attempts.

@@ -29,19 +29,32 @@ func allCommands(c *cobra.Command) []*cobra.Command {
 	return all
 }
 
-// addExamples adds each line of examples to the help text of the command that it invokes.
+// addExamples adds each line of examples to the help text of the command that it invokes. A command group without
+// examples of its own shows the first example of each of its subcommands.
 func addExamples(root *cobra.Command) {
 	for line := range strings.Lines(examples) {
 		c := findSubcommand(root, strings.Fields(line)[1:])
 		c.Example = strings.Trim(c.Example+"\n  "+line, "\n")
 	}
+	inheritExamples(root)
+}
+
+// inheritExamples gives each command group at or below c that has no examples those of its subcommands.
+func inheritExamples(c *cobra.Command) {
+	var firstLines []string
+	for _, sub := range c.Commands() {
+		inheritExamples(sub)
+		first, _, _ := strings.Cut(sub.Example, "\n")
+		firstLines = append(firstLines, first)
+	}
+	c.Example = cmp.Or(c.Example, strings.Join(firstLines, "\n"))
 }
 
 // findSubcommand returns the descendant of c that the leading words name. Unlike cobra's Find, it does not
 // parse flags, which would slow down every invocation.
 func findSubcommand(c *cobra.Command, words []string) *cobra.Command {
 	for _, word := range words {
-		i := slices.IndexFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.Name() == word })
+		i := slices.IndexFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.Name() == word || sub.HasAlias(word) })
 		if i < 0 {
 			break
 		}
@@ -55,11 +68,11 @@ func (a *app) manCommand() *cobra.Command {
 		Use: "man DIR", Short: "Write a man page for every command to a directory", Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
-				return fmt.Errorf("write manual: %w", err)
+				return fmt.Errorf("write man pages: %w", err)
 			}
 			for _, c := range allCommands(cmd.Root()) {
 				if err := os.WriteFile(filepath.Join(args[0], manPageName(c)+".1"), manPage(c), 0o644); err != nil {
-					return fmt.Errorf("write manual: %w", err)
+					return fmt.Errorf("write man pages: %w", err)
 				}
 			}
 			return nil

@@ -26,7 +26,7 @@ func (a *app) printUnusedResources(cmd *cobra.Command, tenant, owner string, unu
 		return err
 	}
 
-	t := output.NewTable("kind", "tenant", "project", "env", "name", "owner", "label", "reason", "why", "to_do", "created_at", "last_used")
+	t := output.NewTable("kind", "tenant", "project", "env", "name", "owner", "label", "reason", "detail", "action", "created_at", "last_used")
 	for _, o := range list.Orphans {
 		t.Add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason,
 			o.Explanation, o.Remedy, formatTime(o.CreatedAt), formatTime(o.LastUsed))
@@ -36,8 +36,8 @@ func (a *app) printUnusedResources(cmd *cobra.Command, tenant, owner string, unu
 			list.NotChecked = nil
 		}
 		if !a.showAllColumns {
-			t = t.Select("kind", "tenant", "project", "why", "to_do")
-			t = t.Wrap("to_do") // Keep the commands on one line, so that they can be copied.
+			t = t.Select("kind", "tenant", "project", "detail", "action")
+			t = t.Wrap("action") // Keep the commands on one line, so that they can be copied.
 		}
 		defer func() {
 			for _, what := range list.NotChecked {

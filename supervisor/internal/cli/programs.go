@@ -74,7 +74,7 @@ func (a *app) doctorCommand() *cobra.Command {
 	var launch launchCheckOptions
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check which sandbox layers work on this machine or, with --launch, whether teams are ready for production",
+		Short: "Check this host's isolation features or, with --launch, a project's production readiness",
 		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if launch.enabled {

@@ -26,7 +26,7 @@ func (a *app) providerCommand() *cobra.Command {
 				}
 			}
 			if len(all) == 0 {
-				return fmt.Errorf("there is no preset %s; see bulkhead provider presets", args[0])
+				return fmt.Errorf("preset %q was not found; see bulkhead provider presets", args[0])
 			}
 			for _, p := range all {
 				t.Add(p.Name, p.Title, p.Adapter, p.BaseURL, strconv.Itoa(len(p.Models)), p.Note)
@@ -49,7 +49,7 @@ func (a *app) providerCommand() *cobra.Command {
 			findings, err := checker.CheckProvider(cmd.Context(), bulkhead.TenantID(tenant), args[0])
 			a.setStatusLine("")
 			if errors.Is(err, launchcheck.ErrNoModel) {
-				return usageErrorf("provider test: %w; choose one with --model", err)
+				return usageErrorf("%w; choose one with --model", err)
 			}
 			if err != nil {
 				return err
@@ -59,6 +59,6 @@ func (a *app) providerCommand() *cobra.Command {
 	}
 	test.Flags().StringVar(&tenant, "tenant", "", "tenant that uses the provider and pays for the test (required)")
 	test.Flags().StringVar(&model, "model", "", "upstream model to test (default: a model from the provider or its routes)")
-	test.Flags().StringVar(&url, "url", "", "address of the inference API (default $BULKHEAD_URL)")
+	test.Flags().StringVar(&url, "url", "", "address of the inference API (default: $BULKHEAD_URL)")
 	return newCommandGroup("provider", "List provider presets and test providers", presets, test)
 }

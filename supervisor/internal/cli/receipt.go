@@ -12,14 +12,14 @@ import (
 )
 
 func (a *app) receiptCommand() *cobra.Command {
-	return newCommandGroup("receipt", "Prove the charge and the content of a single request", a.receiptShowCommand(),
+	return newCommandGroup("receipt", "Show and verify the signed receipt of a request", a.receiptShowCommand(),
 		a.receiptVerifyCommand())
 }
 
 func (a *app) receiptShowCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use:   "show REQUEST --tenant T",
+		Use:   "show REQUEST --tenant TENANT",
 		Short: "Print a request's receipt and its proof as JSON; REQUEST is an ID or an x-bulkhead-receipt value",
 		Args:  exactArgs("REQUEST"),
 		RunE: func(cmd *cobra.Command, args []string) error {

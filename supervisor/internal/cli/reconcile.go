@@ -32,9 +32,9 @@ func (a *app) reconcileInvoicesCommand() *cobra.Command {
 			"Supported files are the usage and cost exports of OpenAI and Anthropic (CSV or API JSON), AWS CUR 2.0, Google's billing\n" +
 			"export, and FOCUS exports of Azure, AWS and Google. Tokens are compared first, then costs; the last column explains each\n" +
 			"difference. If tokens and costs are in separate files, pass both.",
-		Args: func(_ *cobra.Command, args []string) error {
+		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 {
-				return usageErrorf("expected PROVIDER and at least one FILE")
+				return commandErrorf(cmd, "expected PROVIDER and at least one FILE")
 			}
 			return nil
 		},
@@ -96,7 +96,7 @@ func readInvoiceFiles(names []string, since time.Duration) ([]*invoice.File, err
 		files, lines = append(files, f), lines+len(f.Lines)
 	}
 	if lines == 0 {
-		return nil, fmt.Errorf("%s: no usage", strings.Join(names, ", "))
+		return nil, fmt.Errorf("%s: no usage was found", strings.Join(names, ", "))
 	}
 	return files, nil
 }
@@ -156,7 +156,7 @@ func checkProvidersExist(ctx context.Context, api *client.Client, providers []st
 	hasUsage := slices.ContainsFunc(rows, func(r invoice.LedgerRow) bool { return slices.Contains(providers, r.Provider) })
 	exists := slices.ContainsFunc(list.Objects, func(o manifest.Object) bool { return slices.Contains(providers, o.Name) })
 	if !hasUsage && !exists {
-		return fmt.Errorf("unknown provider %s: see bulkhead get Provider", strings.Join(providers, ", "))
+		return fmt.Errorf("unknown provider %s; see bulkhead provider list", strings.Join(providers, ", "))
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func writeReconciliationMetrics(name, provider string, r *invoice.Result) error 
 }
 
 func (a *app) printReconciliation(r *invoice.Result) error {
-	t := output.NewTable("model", "verdict", "first", "last", "invoice_tokens", "ledger_tokens",
+	t := output.NewTable("model", "result", "first", "last", "invoice_tokens", "ledger_tokens",
 		"invoice_cost", "ledger_cost", "currency", "diff_%", "reason")
 	differ := 0
 	for i := range r.Findings {

@@ -40,14 +40,14 @@ func (a *app) statementListCommand() *cobra.Command {
 			return a.print(t, months)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "show only this tenant")
 	return c
 }
 
 func (a *app) statementShowCommand() *cobra.Command {
 	var tenant, file string
 	c := &cobra.Command{
-		Use: "show MONTH --tenant T [-f FILE]", Short: "Show the statement for a month such as 2026-11, or save it with its signature",
+		Use: "show MONTH --tenant TENANT [-f FILE]", Short: "Show the statement for a month such as 2026-11, or save it with its signature",
 		Args: exactArgs("MONTH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := requireFlags(cmd, "tenant"); err != nil {
@@ -78,7 +78,7 @@ func (a *app) statementShowCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "tenant (required)")
+	f.StringVar(&tenant, "tenant", "", "tenant name (required)")
 	f.StringVarP(&file, "file", "f", "", "save the signed statement to this file, for bulkhead statement verify")
 	return c
 }
@@ -111,7 +111,7 @@ func (a *app) billingCorrectionCommand() *cobra.Command {
 	var c wire.ChargeCorrection
 	var tenant, cost, evidence string
 	cmd := &cobra.Command{
-		Use:   "correct DAY --tenant T --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT",
+		Use:   "correct DAY --tenant TENANT --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT",
 		Short: "Adjust a tenant's charge for a day, such as -1.50 for a refund", Args: exactArgs("DAY"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if err := requireFlags(cmd, "tenant", "provider", "model", "cost", "evidence", "reason"); err != nil {
@@ -135,7 +135,7 @@ func (a *app) billingCorrectionCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&tenant, "tenant", "", "tenant (required)")
+	f.StringVar(&tenant, "tenant", "", "tenant name (required)")
 	f.StringVar(&c.Provider, "provider", "", "name of the Provider (required)")
 	f.StringVar(&c.Model, "model", "", "the provider's name for the model (required)")
 	f.StringVar(&cost, "cost", "", "amount to add to the charge; negative for a refund (required)")

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 )
 
 func (a *app) tenantCommand() *cobra.Command {
-	return newCommandGroup("tenant", "Manage tenants",
+	return newCommandGroup("tenant", "Create, inspect, suspend and delete tenants",
 		a.tenantListCommand(), a.tenantWorkerCommand(),
 		a.tenantActionCommand("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
 		a.tenantActionCommand("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
@@ -46,41 +47,66 @@ func (a *app) tenantActionCommand(verb, short string, change tenantOperation) *c
 func (a *app) tenantListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List all tenants with their nodes and states", Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.listTenants(cmd.Context(), true) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			api, err := a.newClient()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListTenants(cmd.Context(), wire.TenantsQuery{})
+			if err != nil {
+				return err
+			}
+			return a.print(tenantTable(list.Tenants), list.Tenants)
+		},
 	}
 }
 
-// listTenants prints the tenants. If all is false and there are many, it prints only those with a problem.
-func (a *app) listTenants(ctx context.Context, all bool) error {
+// printTenantPlacement prints the tenants below the cluster's status. If there are many, it prints only those that are not ok.
+func (a *app) printTenantPlacement(ctx context.Context, api *client.Client) error {
 	const maxListed = 50
-	api, err := a.newClient()
-	if err != nil {
-		return err
-	}
 	list, err := api.ListTenants(ctx, wire.TenantsQuery{})
 	if err != nil {
 		return err
 	}
-	t := output.NewTable("tenant", "node", "state", "tier", "owner", "reason")
-	for _, r := range list.Tenants {
-		if all || len(list.Tenants) <= maxListed || r.State != "ok" {
-			t.Add(string(r.Tenant), r.Node, r.State, r.Tier, r.Owner, r.Reason)
+	total := len(list.Tenants)
+	if total == 0 {
+		return a.printf("No tenants yet. Create one with: %s\n", createTenantHint)
+	}
+	if total <= maxListed {
+		return a.print(tenantTable(list.Tenants), nil)
+	}
+
+	notOK := slices.DeleteFunc(list.Tenants, func(r wire.TenantRow) bool { return r.State == "ok" })
+	if len(notOK) > 0 {
+		if err := a.print(tenantTable(notOK), nil); err != nil {
+			return err
 		}
 	}
-	return a.print(t, list.Tenants)
+	return a.printf("%d of %d tenants are ok; bulkhead tenant list shows all.\n", total-len(notOK), total)
+}
+
+// createTenantHint is the command that messages suggest for creating a tenant.
+const createTenantHint = "bulkhead tenant create NAME --owner EMAIL --monthly-budget AMOUNT"
+
+func tenantTable(tenants []wire.TenantRow) output.Table {
+	t := output.NewTable("tenant", "node", "state", "tier", "owner", "reason")
+	for _, r := range tenants {
+		t.Add(string(r.Tenant), r.Node, r.State, r.Tier, r.Owner, r.Reason)
+	}
+	return t
 }
 
 func (a *app) tenantResetLogCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "renew NAME --reason WHY [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log",
+		Use: "renew NAME --reason TEXT [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log",
 		Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := requireFlags(cmd, "reason"); err != nil {
 				return err
 			}
 			fmt.Fprintf(a.streams.Err,
-				"The log of %s and its key will be deleted on every node. Usage that is in the ledger stays on the bill;\n"+
+				"The log of %s and its key will be deleted on every node. Usage that is already in the ledger is still billed;\n"+
 					"other usage is lost, and the tenant's limits are reset.\n", output.Printable(args[0]))
 			if err := a.confirm(cmd.Context(), yes); err != nil {
 				return err
@@ -100,7 +126,7 @@ func (a *app) tenantResetLogCommand() *cobra.Command {
 func (a *app) tenantLegalHoldCommand() *cobra.Command {
 	var release bool
 	c := &cobra.Command{
-		Use:   "hold NAME --reason WHY [--release]",
+		Use:   "hold NAME --reason TEXT [--release]",
 		Short: "Place a legal hold on a tenant, which prevents the destruction of its data", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := requireFlags(cmd, "reason"); err != nil {
@@ -141,7 +167,7 @@ func (a *app) tenantErasuresCommand() *cobra.Command {
 }
 
 func erasureTable(list ...wire.Erasure) output.Table {
-	t := output.NewTable("tenant", "id", "step", "waiting", "started_at", "finished_at", "by", "reason")
+	t := output.NewTable("tenant", "id", "step", "waiting", "started_at", "finished_at", "requested_by", "reason")
 	for _, e := range list {
 		finished := ""
 		if !e.FinishedAt.IsZero() {

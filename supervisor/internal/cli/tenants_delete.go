@@ -32,7 +32,7 @@ type tenantDeletion struct {
 func (a *app) tenantDeleteCommand() *cobra.Command {
 	d := &tenantDeletion{app: a}
 	c := &cobra.Command{
-		Use:   "delete NAME --reason WHY [--yes]",
+		Use:   "delete NAME --reason TEXT [--yes]",
 		Short: "Revoke a tenant's access, permanently erase its data, and print a certificate",
 		Long: "Revoke a tenant's access immediately, permanently erase its data, and print a certificate of destruction.\n\n" +
 			"The erasure runs in the cluster; repeating the command shows its progress. The command exits with 0 when the erasure\n" +
@@ -146,13 +146,13 @@ func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.Erasur
 	if status.Hold != "" {
 		fmt.Fprintf(w, "  blocked by      a legal hold: %s\n", output.Printable(status.Hold))
 	}
-	fmt.Fprintf(w, "  destroyed       the log of %d requests and the key to all its replicas, on %s; %d objects\n",
+	fmt.Fprintf(w, "  destroyed       the request log (%d requests) and its encryption key, on %s; %d objects\n",
 		x.Requests, strings.Join(x.Nodes, ", "), x.Objects)
 	fmt.Fprintf(w, "  kept            %d usage rows, %d audit events, the certificate\n", x.Rows, x.Events)
 	fmt.Fprintf(w, "  not affected    exports, escrowed key shares and disk images\n\n")
 	typed, err := d.app.prompt(ctx, "Type the tenant's name to continue: ")
 	if err == nil && typed != d.tenantName {
-		err = errors.New("nothing was done: the name does not match")
+		err = errors.New("nothing was changed: the name does not match")
 	}
 	return err
 }

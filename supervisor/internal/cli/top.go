@@ -41,8 +41,8 @@ type topView struct {
 func (a *app) topCommand() *cobra.Command {
 	t := &topView{app: a}
 	c := &cobra.Command{
-		Use: "top", Short: "Watch the tenants' request rates, spending and nearest limits, and the nodes", Args: noArgs,
-		Long: "Watch the tenants' request rates, spending and nearest limits, and the nodes. Press Ctrl-C to exit.\n" +
+		Use: "top", Short: "Show a live view of request rates, spend, limits and nodes", Args: noArgs,
+		Long: "Show a live view of each tenant's request rate, spend and most used limit, and of the nodes. Press Ctrl-C to exit.\n" +
 			"In a pipe or with -o, it measures for two seconds and prints once.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if t.maxRows < 1 || t.maxRows > 100 {
@@ -55,12 +55,12 @@ func (a *app) topCommand() *cobra.Command {
 				return err
 			}
 			if t.More > 0 {
-				fmt.Fprintf(a.streams.Err, "bulkhead: rows omitted: %d\n", t.More)
+				fmt.Fprintf(a.streams.Err, "bulkhead: rows omitted: %d; raise --rows to see them\n", t.More)
 			}
 			return a.print(t.tenantTable(), t)
 		},
 	}
-	c.Flags().StringVar(&t.tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&t.tenant, "tenant", "", "show only this tenant")
 	c.Flags().IntVar(&t.maxRows, "rows", 20, "maximum number of tenants, busiest first")
 	return c
 }

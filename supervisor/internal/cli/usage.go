@@ -27,7 +27,7 @@ type usageFlags struct {
 func (p *usageFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&p.from, "from", "", "start of the report: today, yesterday, week, month, 2026, 2026-11, 2026-W48 or 2026-11-30")
 	c.Flags().StringVar(&p.to, "to", "", "end of the report, in the same form as --from (default: now)")
-	c.Flags().StringVar(&p.tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&p.tenant, "tenant", "", "show only this tenant")
 }
 
 func (p *usageFlags) addGroupByFlag(c *cobra.Command) {
@@ -109,7 +109,7 @@ func (a *app) usageCommand() *cobra.Command {
 	c.Flags().StringVar(&p.sortColumn, "sort", "", "sort by this numeric column, descending (default: cost, or time if grouped by time)")
 	v.addFlags(c)
 	c.AddCommand(a.usageExplainCommand(), a.dailyUsageReportCommand(),
-		a.usageReportCommand("report", "Print usage for scripts: all time and all columns by default, sorted by group", output.FormatTable),
+		a.usageReportCommand("report", "Print usage for scripts: all time, all columns, sorted by name", output.FormatTable),
 		a.usageReportCommand("export", "Export usage grouped by every dimension, as CSV by default", output.FormatCSV))
 	return c
 }
@@ -118,8 +118,8 @@ func (a *app) usageExplainCommand() *cobra.Command {
 	var p usageFlags
 	var v costReportOptions
 	c := p.configurePeriodComparisonCommand(&cobra.Command{
-		Use: "explain [PERIOD]", Short: "Explain why the cost grew or shrank, largest cause first",
-		Long: "Explain why the cost grew or shrank, largest cause first. By default it compares this month so far with the same days of\n" +
+		Use: "explain [PERIOD]", Short: "Explain the change in cost, largest cause first",
+		Long: "Explain the change in cost, largest cause first. By default it compares this month so far with the same days of\n" +
 			"last month. The causes add up to the difference exactly. A table shows the first ten; use --top 0 for all.\n" +
 			"PERIOD is as for bulkhead usage.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
@@ -188,7 +188,7 @@ func (a *app) usageReportCommand(name, short string, defaultFormat output.Format
 	if defaultFormat != output.FormatCSV {
 		p.addGroupByFlag(c)
 	} else {
-		c.Flags().StringVar(&fileFormat, "format", "", "parquet writes a file for DuckDB, ClickHouse, pandas and similar tools")
+		c.Flags().StringVar(&fileFormat, "format", "", "file format: parquet, for DuckDB, ClickHouse, pandas and similar tools")
 		c.Flags().StringVar(&out, "out", "", "write to this file")
 	}
 	return c

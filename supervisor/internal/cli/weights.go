@@ -39,7 +39,7 @@ func (a *app) weightsListCommand() *cobra.Command {
 			return a.printObjects(list.Objects, false)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "show only this tenant")
 	return c
 }
 

@@ -11,7 +11,7 @@ import (
 
 func (a *app) whoamiCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "whoami", Short: "Show the current identity, its roles and its permitted operations", Args: noArgs,
+		Use: "whoami", Short: "Show the current identity and permissions", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			api, err := a.newClient()
 			if err != nil {
@@ -21,7 +21,7 @@ func (a *app) whoamiCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := output.NewTable("who", "method", "tenant", "role")
+			t := output.NewTable("user", "method", "tenant", "role")
 			who := cmp.Or(w.Email, w.Subject)
 			for _, role := range w.Platform {
 				t.Add(who, w.Method, "", role)
@@ -38,7 +38,7 @@ func (a *app) whoamiCommand() *cobra.Command {
 			if w.Note != "" {
 				fmt.Fprintf(a.streams.Out, "\n%s\n", output.Printable(w.Note))
 			}
-			return a.printf("\nallowed: %s\n", output.Printable(strings.Join(w.Actions, ", ")))
+			return a.printf("\nPermissions: %s\n", output.Printable(strings.Join(w.Actions, ", ")))
 		},
 	}
 }

@@ -26,7 +26,7 @@ type environment struct {
 // failing that, sandbox.
 func (c *Checker) environmentsToCheck(t Team) ([]environment, error) {
 	if c.tenant(t) == nil {
-		return nil, fmt.Errorf("there is no tenant %s, or you cannot access it", t.Tenant)
+		return nil, fmt.Errorf("tenant %s was not found, or you cannot access it", t.Tenant)
 	}
 	project := c.project(t)
 	if project == nil {
@@ -193,7 +193,7 @@ func (c *Checker) checkOwners(teams []Team) {
 		if owned := teamsByOwner[owner]; len(owned) > 1 {
 			c.findings = append(c.findings, Finding{
 				Team: strings.Join(owned, " "), Check: check, Result: Failed,
-				Detail: owner + " owns keys or service accounts of several teams",
+				Detail: owner + " owns keys or service accounts of several projects",
 			})
 		}
 	}

@@ -115,7 +115,7 @@ func (c *Checker) Describe(teams []Team) string {
 	for _, t := range teams {
 		names = append(names, t.String())
 	}
-	return fmt.Sprintf(`The launch check of %s will, in prod and in test or sandbox of each team:
+	return fmt.Sprintf(`The launch check of %s will, in prod and in test or sandbox of each project:
   create a service account %s-...-%s limited to one request a day, and a key that expires within %s;
   send two small requests to %s, of which one is served and billed, and some that must be rejected;
   revoke the key and delete the service account. The requests stay in the log and on the bill, tagged %s.

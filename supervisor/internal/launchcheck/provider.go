@@ -50,7 +50,7 @@ var providerProbes = []providerProbe{
 
 // errorAdvice suggests a fix for each error that a misconfigured provider typically causes.
 var errorAdvice = map[bulkhead.Code]string{
-	bulkhead.CodeModelUnpriced:           " Add the price to the PriceBook.",
+	bulkhead.CodeModelUnpriced:           " Add a price with bulkhead prices set.",
 	bulkhead.CodeUpstreamUnreachable:     " Check base_url. A private address needs allow_private: true; each node must trust the CA.",
 	bulkhead.CodeUpstreamAuthFailed:      " Check the credential; bulkhead apply reads it again.",
 	bulkhead.CodeUpstreamNotFound:        " Check the model name and base_url, which usually ends in /v1.",
@@ -66,7 +66,7 @@ var errorAdvice = map[bulkhead.Code]string{
 func (c *Checker) CheckProvider(ctx context.Context, tenant bulkhead.TenantID, name string) ([]Finding, error) {
 	team := Team{tenant, "provider-test-" + c.runID}
 	if c.tenant(team) == nil {
-		return nil, fmt.Errorf("there is no tenant %s, or you cannot access it", tenant)
+		return nil, fmt.Errorf("tenant %s was not found, or you cannot access it", tenant)
 	}
 	var available []string
 	for _, o := range c.objectsFor(tenant) {

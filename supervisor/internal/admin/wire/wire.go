@@ -87,6 +87,8 @@ type Status struct {
 	Index   uint64 `json:"index" doc:"Raft index of the last applied command."`
 	Tenants int    `json:"tenants"`
 	Digest  string `json:"digest,omitempty" doc:"SHA-256 of the applied state. It is the same on every node at the same index."`
+
+	InferenceAddr string `json:"inference_addr,omitempty" doc:"Listen address of the node's inference API, as HOST:PORT."`
 }
 
 // LogLine is one request in a tenant's request log.

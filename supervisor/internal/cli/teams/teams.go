@@ -126,7 +126,7 @@ func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) doc
 	if budget := row["budget"]; budget != "" {
 		cost, err := bulkhead.ParseMoney(budget)
 		if before := t.budgetsByTeam[team]; err != nil || (before != "" && before != budget) {
-			fail("budget", "expected the team's monthly budget, such as 20.00, with the same value in all of its rows")
+			fail("budget", "expected the tenant's monthly budget, such as 20.00, with the same value in all of its rows")
 			return
 		}
 		t.budgetsByTeam[team] = budget

@@ -94,6 +94,9 @@ func (n *Node) newAdminAPI() (http.Handler, error) {
 		Version:    n.version,
 		Log:        n.log.Named("admin"),
 		AuditStore: n.audit.store,
+
+		InferenceAddr: n.DataAddr().String(),
+
 		Auth: authz.Config{
 			Token:             token,
 			TokenReadsContent: n.cfg.Access.TokenReadsContent(),

@@ -59,8 +59,8 @@ func Run(cfg configs.Server, asJSON bool, out io.Writer) error {
 	}
 
 	if slices.ContainsFunc(checks, func(c Check) bool { return c.Required && !c.On }) {
-		return fmt.Errorf("this host does not provide every layer that isolation.mode: %s requires (the default without --config is %s); "+
-			"a node still runs with %s, as in `bulkhead dev`", cfg.Isolation.Mode, configs.Defaults().Isolation.Mode, configs.BestEffort)
+		return fmt.Errorf("this host lacks isolation features that isolation.mode: %s requires (the default without --config is %s); "+
+			"enable the layers that are required but off, or use %s, as bulkhead dev does", cfg.Isolation.Mode, configs.Defaults().Isolation.Mode, configs.BestEffort)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func printChecks(checks []Check, asJSON bool, out io.Writer) error {
 		return json.NewEncoder(out).Encode(checks)
 	}
 	table := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(table, "LAYER\tHERE\tREQUIRED\tDETAIL")
+	fmt.Fprintln(table, "LAYER\tSTATUS\tREQUIRED\tDETAIL")
 	for _, check := range checks {
 		status, required := "off", "no"
 		if check.On {
