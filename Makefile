@@ -126,6 +126,10 @@ smoke: build ## Run short system tests: three nodes, exact limits, process kills
 	$(SYSTEMTEST) chaos -kills 20
 	$(SYSTEMTEST) cluster -faults 3 -seed 11 -only kill,cut-off,wipe,drain
 
+.PHONY: catalog
+catalog: ## Regenerate the model catalog from the latest price lists (needs Node.js and the npm registry)
+	node scripts/catalog/generate.mjs
+
 .PHONY: vuln
 vuln: require-go ## Check for known vulnerabilities with govulncheck (GOVULNDB: database URL)
 	scripts/tools/vuln.sh

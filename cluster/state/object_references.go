@@ -88,11 +88,14 @@ func (t *tx) missingReference(o *manifest.Object, cmd *command.Apply) string {
 }
 
 // providerListsModel reports whether a provider of the tenant or the platform lists the model as
-// usable without a route.
+// usable without a route. A provider that offers the models of its preset counts for every name, because the catalog
+// differs between builds.
 func (t *tx) providerListsModel(tenant bulkhead.TenantID, model string) (found bool) {
 	t.objects.scanPrefix(string(manifest.KindProvider)+"\x00", func(_ string, o *object) bool {
 		p := o.Object.Spec.(*manifest.Provider)
-		found = (o.Object.Tenant == "" || o.Object.Tenant == tenant) && slices.Contains(p.Models, model)
+		isVisible := o.Object.Tenant == "" || o.Object.Tenant == tenant
+		offersModel := p.OffersPresetModels() || slices.Contains(p.Models, model)
+		found = isVisible && offersModel
 		return !found
 	})
 	return found

@@ -65,6 +65,9 @@ type referenceChecker struct {
 	currency       string                // the billing currency
 	firstPriceBook map[ownedModel]string // see indexPricedModels
 	problems       []Problem
+
+	// offersPresetModels holds the tenants ("" is the platform) with a provider that offers the models of its preset.
+	offersPresetModels map[bulkhead.TenantID]bool
 }
 
 func (c *referenceChecker) addProblem(ref Ref, field, reason string) {
@@ -78,11 +81,15 @@ func (c *referenceChecker) buildIndex(objects []Object) {
 	c.currency = BillingCurrency(objects)
 	c.firstPriceBook = indexPricedModels(objects)
 	c.providerNames = map[string]bool{}
+	c.offersPresetModels = map[bulkhead.TenantID]bool{}
 	for _, o := range objects {
 		if o.Kind == KindProvider || o.Kind == KindModel {
 			c.providerNames[o.Name] = true
 		}
 		if p, ok := o.Spec.(*Provider); ok {
+			if p.OffersPresetModels() {
+				c.offersPresetModels[o.Tenant] = true
+			}
 			for _, m := range p.Models {
 				c.knownRefs[Ref{Kind: KindRoute, Tenant: o.Tenant, Name: m}] = true // clients can use this model without a route
 			}

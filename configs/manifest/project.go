@@ -46,6 +46,11 @@ func (p *Project) check(c *objectChecker) {
 }
 
 func (p *Project) checkReferences(c *referenceChecker, from Ref) {
+	// The catalog changes between builds, and that must not invalidate stored projects. Package providers checks the
+	// projects that are being applied against it.
+	if c.offersPresetModels[""] || c.offersPresetModels[from.Tenant] {
+		return
+	}
 	for env, e := range p.Environments {
 		for i, m := range e.Models {
 			if !c.existsForTenantOrPlatform(KindRoute, from.Tenant, m) {

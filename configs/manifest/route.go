@@ -68,6 +68,16 @@ func MatchesModel(name, model string) bool {
 	return name == model
 }
 
+// ContextWindow returns the smallest context window of the route's targets in tokens, or 0 if any is unknown.
+func (r *Route) ContextWindow() (tokens int64) {
+	for i, t := range r.Targets {
+		if i == 0 || t.Context < tokens {
+			tokens = t.Context
+		}
+	}
+	return tokens
+}
+
 // Summary describes the object in a few words for listings. It implements Spec.
 func (r *Route) Summary() string {
 	var targets []string

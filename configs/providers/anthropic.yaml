@@ -5,7 +5,4 @@ base_url_envs: [ANTHROPIC_BASE_URL, ANTHROPIC_API_BASE]
 adapter: anthropic
 base_url: https://api.anthropic.com
 cancel: generated
-models:
-  - {name: claude-opus-5-5, context: 1000000, max_output: 128000, capabilities: [tools, images, pdf, reasoning]}
-  - {name: claude-sonnet-5-5, context: 1000000, max_output: 128000, capabilities: [tools, images, pdf, reasoning]}
-  - {name: claude-haiku-5-5, context: 1000000, max_output: 128000, capabilities: [tools, images, pdf, reasoning]}
+default_model: claude-haiku-5-5

@@ -2,4 +2,6 @@
 title: Azure OpenAI (Foundry)
 adapter: openai
 base_url: "https://{resource}.openai.azure.com/openai/v1"
-note: "The model of a target is the name of the deployment."
+note: "Model names are deployment names. Catalog prices apply to deployments that are named after their model."
+default_model: gpt-4o-mini
+deployments: true

@@ -3,4 +3,5 @@ title: Amazon Bedrock
 adapter: bedrock
 base_url: "https://bedrock-runtime.{region}.amazonaws.com"
 cancel: all
-note: "The credential is an API key of Bedrock; with access keys add auth: aws."
+note: "The credential is a Bedrock API key. For IAM access keys, add auth: aws."
+default_model: global.anthropic.claude-haiku-5-5

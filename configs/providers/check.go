@@ -5,7 +5,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
@@ -71,6 +73,55 @@ func checkProvider(p *manifest.Provider) []manifest.Problem {
 				Reason: "the adapter " + e.Adapter + " has no such option" + documents.Suggest(name, slices.Collect(maps.Keys(known)))})
 		case values != nil && !slices.Contains(values, p.Options[name]):
 			problems = append(problems, manifest.Problem{Field: "spec.options." + name, Reason: "must be " + strings.Join(values, " or ")})
+		}
+	}
+	return problems
+}
+
+// CheckEnvironmentModels reports the allowed models of environments in desired that no route or provider offers. all is
+// the complete set of objects, including desired. It covers the tenants that can use a preset's models, for which
+// manifest.Check cannot decide.
+func CheckEnvironmentModels(desired, all []manifest.Object) []manifest.Problem {
+	byOwner := map[bulkhead.TenantID][]manifest.Object{}
+	for _, o := range all {
+		if o.Kind == manifest.KindProvider || o.Kind == manifest.KindRoute {
+			byOwner[o.Tenant] = append(byOwner[o.Tenant], o)
+		}
+	}
+
+	var problems []manifest.Problem
+	for _, o := range desired {
+		project, ok := o.Spec.(*manifest.Project)
+		if !ok {
+			continue
+		}
+		if visible := slices.Concat(byOwner[""], byOwner[o.Tenant]); slices.ContainsFunc(visible, offersPresetModels) {
+			problems = append(problems, checkProjectModels(o.Ref, project, visible)...)
+		}
+	}
+	return problems
+}
+
+func offersPresetModels(o manifest.Object) bool {
+	p, ok := o.Spec.(*manifest.Provider)
+	return ok && p.OffersPresetModels()
+}
+
+// checkProjectModels reports the allowed models of a project that none of the visible providers and routes offers.
+func checkProjectModels(ref manifest.Ref, project *manifest.Project, visible []manifest.Object) []manifest.Problem {
+	routing := sync.OnceValue(func() Routing { return NewRouting(visible) }) // most projects list no models
+	var problems []manifest.Problem
+	for _, env := range slices.Sorted(maps.Keys(project.Environments)) {
+		for i, model := range project.Environments[env].Models {
+			if routing().routeName(model) != "" {
+				continue
+			}
+			suggestion := documents.Suggest(model, slices.Sorted(maps.Keys(routing().Routes)))
+			problems = append(problems, manifest.Problem{
+				Ref:    ref,
+				Field:  fmt.Sprintf("spec.environments.%s.models[%d]", env, i),
+				Reason: fmt.Sprintf("no route or provider offers the model %.128q", model) + suggestion,
+			})
 		}
 	}
 	return problems

@@ -5,5 +5,4 @@ base_url_envs: [CO_API_URL]
 adapter: openai
 base_url: https://api.cohere.ai/compatibility/v1
 options: {responses: "off", stream_usage: "off"}
-models:
-  - {name: command-a-03-2025, context: 256000, max_output: 8000, capabilities: [tools]}
+default_model: command-a-03-2025

@@ -2,4 +2,4 @@
 title: Databricks
 adapter: openai
 base_url: "https://{workspace}/serving-endpoints"
-note: "The model of a target is the name of the serving endpoint."
+note: "Model names are the names of serving endpoints."

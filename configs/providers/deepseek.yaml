@@ -5,5 +5,4 @@ base_url_envs: [DEEPSEEK_BASE_URL, DEEPSEEK_API_BASE]
 adapter: openai
 base_url: https://api.deepseek.com/v1
 options: {responses: "off", thinking_field: reasoning_content}
-models:
-  - {name: deepseek-v4-pro, context: 1000000, max_output: 384000, capabilities: [tools, reasoning]}
+default_model: deepseek-flash

@@ -5,5 +5,4 @@ base_url_envs: [MISTRAL_BASE_URL, MISTRAL_API_BASE]
 adapter: openai
 base_url: https://api.mistral.ai/v1
 options: {responses: "off", max_tokens_field: max_tokens}
-models:
-  - {name: mistral-large-latest, context: 262144, max_output: 262144, capabilities: [tools, images, pdf]}
+default_model: mistral-small-latest

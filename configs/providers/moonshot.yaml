@@ -5,5 +5,4 @@ base_url_envs: [MOONSHOT_BASE_URL, MOONSHOT_API_BASE]
 adapter: openai
 base_url: https://api.moonshot.ai/v1
 options: {responses: "off", thinking_field: reasoning_content}
-models:
-  - {name: kimi-k3, context: 1048576, max_output: 1048576, capabilities: [tools, images, reasoning, video]}
+default_model: kimi-k3

@@ -3,4 +3,4 @@ title: NVIDIA NIM
 adapter: openai
 base_url: https://integrate.api.nvidia.com/v1
 options: {responses: "off"}
-note: "A container of your own has its own base_url, and port 8000."
+note: "For a self-hosted NIM container, set base_url; its port is 8000."

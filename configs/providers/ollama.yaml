@@ -3,4 +3,4 @@ title: Ollama
 adapter: openai
 base_url: "http://{host}:11434/v1"
 cancel: nothing
-note: "It cuts a long prompt to the loaded context and does not say so: set OLLAMA_CONTEXT_LENGTH."
+note: "Silently truncates prompts to the loaded context window; set OLLAMA_CONTEXT_LENGTH."

@@ -5,3 +5,4 @@ base_url_envs: [TOGETHER_BASE_URL, TOGETHER_API_BASE]
 adapter: openai
 base_url: https://api.together.xyz/v1
 options: {responses: "off"}
+default_model: zai-org/GLM-5.3-Flash

@@ -4,7 +4,5 @@ adapter: gemini
 base_url: "https://{region}-aiplatform.googleapis.com/v1"
 auth: google
 cancel: generated
-note: "The credential is the JSON key of a service account; options: {vertex: PROJECT/REGION}."
-models:
-  - {name: gemini-3.8-flash, context: 1048576, max_output: 65536, capabilities: [tools, images, pdf, reasoning, audio, video]}
-  - {name: gemini-2.5-pro, context: 1048576, max_output: 65536, capabilities: [tools, images, pdf, reasoning, audio, video]}
+note: "The credential is the JSON key of a service account. Set options: {vertex: PROJECT/REGION}."
+default_model: gemini-3.8-flash

@@ -60,6 +60,7 @@ var forbiddenDependencies = []struct {
 	{workerProgram, "github.com/NVIDIA/go-nvml", "the worker is a static binary, and NVML needs cgo"},
 	{workerProgram, "go.opentelemetry.io/otel/sdk", "a worker has no network, so the supervisor exports its telemetry"},
 	{workerProgram, "cluster", "a worker has access to its own tenant only"},
+	{workerProgram, "configs/providers", "the model catalog would add to the memory of every tenant"},
 	{workerProgram, "supervisor", "an import boundary is a process boundary"},
 	{supervisorProgram, "github.com/NVIDIA/go-nvml", "a crash in the driver's library must not stop the node"},
 	{supervisorProgram, "github.com/dgraph-io/badger/v4", "no tenant's request log is opened in the shared process"},
@@ -119,7 +120,7 @@ var allowedImports = []struct {
 	{"cluster/transport/ca", "trust decisions have no dependencies", ""},
 
 	{"configs/manifest", "desired state is data", ". configs/internal/strictyaml"},
-	{"configs/providers", "presets are data", "configs/documents configs/manifest"},
+	{"configs/providers", "presets are data", ". configs/documents configs/manifest"},
 
 	{"gpu", "placing a slice is a pure function of the inventory", ""},
 	{"gpu/agent", "it only forwards calls to a driver", "gpu"},

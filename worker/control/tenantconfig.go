@@ -22,6 +22,10 @@ type TenantConfig struct {
 	Instructions []Instructions              `json:"instructions,omitempty"` // sorted by project and name
 	LegalHold    bool                        `json:"legal_hold,omitempty"`   // if set, log retention deletes nothing
 
+	// WildcardModels maps the known model names that a wildcard route matches to their context window in tokens, or to
+	// 0 if that is unknown. It is used only to list models.
+	WildcardModels map[string]int64 `json:"wildcard_models,omitempty"`
+
 	// UntrustedContext holds the names of the tenant's own routes that state a context window for a model that the
 	// platform prices. The tenant could understate it, so it must not be used to discard the provider's usage report.
 	UntrustedContext map[string]bool `json:"untrusted_context,omitempty"`

@@ -29,6 +29,7 @@ func (p *applyPlan) validate(current []manifest.Object) {
 		checkInstructionVersions(p.view, p.desiredObjects),
 		checkPolicyEndpoints(p.desiredObjects),
 		providers.Check(p.desiredObjects),
+		providers.CheckEnvironmentModels(p.desiredObjects, result),
 		alerting.Validate(p.desiredObjects),
 		manifest.Check(result),
 	)

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
@@ -135,7 +137,7 @@ func isPrintableLine(s string) bool {
 
 // checkKeyScopes rejects a key that is restricted to unknown models or endpoints, which would be useless.
 func checkKeyScopes(view *state.View, req *wire.CreateKey) error {
-	available := availableModels(view, req.Tenant)
+	available := slices.Sorted(maps.Keys(providers.RoutingOf(view, req.Tenant).Routes))
 	for _, model := range req.Models {
 		overlaps := func(name string) bool {
 			return manifest.MatchesModel(name, model) || manifest.MatchesModel(model, name)
@@ -151,21 +153,6 @@ func checkKeyScopes(view *state.View, req *wire.CreateKey) error {
 		}
 	}
 	return nil
-}
-
-// availableModels returns the model names and patterns that the platform's and the tenant's routes and
-// providers offer.
-func availableModels(view *state.View, tenant bulkhead.TenantID) []string {
-	var names []string
-	for _, owner := range []bulkhead.TenantID{"", tenant} {
-		for _, route := range view.ObjectsOf(manifest.KindRoute, owner) {
-			names = append(names, route.Name)
-		}
-		for _, provider := range view.ObjectsOf(manifest.KindProvider, owner) {
-			names = append(names, provider.Spec.(*manifest.Provider).Models...)
-		}
-	}
-	return names
 }
 
 // requirePassedLaunchCheck returns an error if the key's environment requires the launch check (the readiness test run

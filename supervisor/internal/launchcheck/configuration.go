@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
@@ -19,7 +20,7 @@ type environment struct {
 	name          string
 	spec          manifest.Environment
 	settings      manifest.Settings // the environment's settings as restricted by policies
-	allowedModels []string          // the models that the environment may use, sorted
+	allowedModels []string          // the models that the environment may use, routes first
 }
 
 // environmentsToCheck returns the team's environments of the class prod, followed by one of the class test or,
@@ -61,24 +62,32 @@ func (c *Checker) policies(tenant bulkhead.TenantID) (policies []*manifest.Polic
 	return policies
 }
 
-// allowedModels returns the sorted names of the routes that an environment and all policies allow.
+// allowedModels returns the models that an environment and all policies allow: first the sorted names of the routes, and
+// then the models that providers offer by themselves.
 func (c *Checker) allowedModels(tenant bulkhead.TenantID, env string, spec manifest.Environment) []string {
-	policies := c.policies(tenant)
-	var models []string
+	var routed, offered []string
 	for _, o := range c.objectsFor(tenant) {
-		if o.Kind != manifest.KindRoute {
-			continue
-		}
-		isListed := len(spec.Models) == 0 || slices.Contains(spec.Models, o.Name)
-		isForbidden := slices.ContainsFunc(policies, func(p *manifest.Policy) bool {
-			return p.Applies(env, spec.ClassFor(env)) && !p.AllowsModel(o.Name)
-		})
-		if isListed && !isForbidden {
-			models = append(models, o.Name)
+		switch s := o.Spec.(type) {
+		case *manifest.Route:
+			routed = append(routed, o.Name)
+		case *manifest.Provider:
+			offered = append(offered, providers.OfferedModels(s)...)
 		}
 	}
-	slices.Sort(models)
-	return slices.Compact(models)
+	slices.Sort(routed)
+
+	policies := c.policies(tenant)
+	var models []string
+	for _, name := range slices.Concat(routed, offered) {
+		isListed := len(spec.Models) == 0 || slices.ContainsFunc(spec.Models, func(m string) bool { return manifest.MatchesModel(m, name) })
+		isForbidden := slices.ContainsFunc(policies, func(p *manifest.Policy) bool {
+			return p.Applies(env, spec.ClassFor(env)) && !p.AllowsModel(name)
+		})
+		if isListed && !isForbidden && !slices.Contains(models, name) {
+			models = append(models, name)
+		}
+	}
+	return models
 }
 
 // chooseModel returns the model to use in env: Config.Model if it is set, otherwise a model that all

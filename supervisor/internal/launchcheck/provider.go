@@ -13,6 +13,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
@@ -92,13 +93,13 @@ func (c *Checker) CheckProvider(ctx context.Context, tenant bulkhead.TenantID, n
 	return c.findings, nil
 }
 
-// findUpstreamModel returns a model that the provider lists or that a route uses with it, or "".
+// findUpstreamModel returns a model that the provider offers or that a route uses with it, or "".
 func (c *Checker) findUpstreamModel(tenant bulkhead.TenantID, provider string) string {
 	for _, o := range c.objectsFor(tenant) {
 		switch spec := o.Spec.(type) {
 		case *manifest.Provider:
-			if o.Name == provider && len(spec.Models) > 0 {
-				return spec.Models[0]
+			if offered := providers.OfferedModels(spec); o.Name == provider && len(offered) > 0 {
+				return offered[0]
 			}
 		case *manifest.Route:
 			for _, t := range spec.Targets {

@@ -16,15 +16,14 @@ func (c *Caller) Models(ctx context.Context, in Request) ([]Model, error) {
 		return nil, err
 	}
 
+	config := req.configView.Config
 	var models []Model
 	for _, name := range req.configView.Models(req.key) {
-		model := Model{Name: name}
-		for i, t := range req.configView.Config.Routes[name].Targets {
-			if i == 0 || t.Context < model.ContextWindow {
-				model.ContextWindow = t.Context
-			}
+		window := config.WildcardModels[name]
+		if route, ok := config.Routes[name]; ok {
+			window = route.ContextWindow()
 		}
-		models = append(models, model)
+		models = append(models, Model{Name: name, ContextWindow: window})
 	}
 	return models, nil
 }

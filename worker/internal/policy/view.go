@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -117,15 +118,15 @@ func (v *View) HasExclusiveProvider(key *control.Key, p *control.Provider) bool 
 
 func isWildcard(routeName string) bool { return strings.HasSuffix(routeName, "*") }
 
-// Models returns the sorted names of the routes that key may use, except for wildcard routes.
+// Models returns the sorted model names that key may use. A wildcard route is represented by the known models behind it.
 func (v *View) Models(key *control.Key) []string {
-	var names []string
+	names := slices.Collect(maps.Keys(v.Config.Routes))
+	names = slices.AppendSeq(names, maps.Keys(v.Config.WildcardModels))
+
 	rules := v.rulesFor(key)
-	for name := range v.Config.Routes {
-		if !isWildcard(name) && allowlistPermitsModel(key.Models, name) && rules.allowsModel(name) {
-			names = append(names, name)
-		}
-	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return isWildcard(name) || !allowlistPermitsModel(key.Models, name) || !rules.allowsModel(name)
+	})
 	slices.Sort(names)
 	return names
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/pricing"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/egress"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
@@ -48,6 +49,7 @@ func BuildTenantConfig(
 		pricing:         pricing.NewResolver(view),
 		egressAllowlist: map[string]egress.Target{},
 	}
+	routing := providers.RoutingOf(view, id)
 	config = control.TenantConfig{
 		Rev:          tenant.Rev,
 		Tenant:       tenant.Spec,
@@ -55,9 +57,10 @@ func BuildTenantConfig(
 		Accounts:     b.accounts(),
 		Policies:     b.policies(),
 		Instructions: b.instructions(),
-		Routes:       b.routes(),
+		Routes:       routing.Routes,
 
 		EnvironmentClasses: tenant.EnvironmentClasses,
+		WildcardModels:     wildcardModels(routing),
 	}
 	config.Keys = b.keys(config.Projects, config.Policies)
 	config.Providers = b.routedProviders(config.Routes)

@@ -6,46 +6,19 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/egress"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// routes returns the routes by the model names that clients may use. A model that providers list without
-// an explicit route goes to the first such provider by name, preferring the tenant's own providers.
-func (b *configBuilder) routes() map[string]manifest.Route {
-	visibleProviders := visibleObjects(b.view, manifest.KindProvider, b.tenant)
-	providerNames := slices.Sorted(maps.Keys(visibleProviders))
-
-	// Later entries overwrite earlier ones, so routes are added in ascending order of precedence.
-	routes := map[string]manifest.Route{}
-	for _, owner := range []bulkhead.TenantID{platformTenantID, b.tenant} {
-		for _, name := range slices.Backward(providerNames) {
-			if visibleProviders[name].Tenant != owner {
-				continue
-			}
-			for _, model := range providers.OfferedModels(visibleProviders[name].Spec.(*manifest.Provider)) {
-				routes[model] = manifest.Route{Targets: []manifest.Target{{Provider: name, Model: model}}}
-			}
-		}
+// wildcardModels returns the context window of each known model behind a wildcard route.
+func wildcardModels(routing providers.Routing) map[string]int64 {
+	windows := map[string]int64{}
+	for name, route := range routing.WildcardModels() {
+		windows[name] = route.ContextWindow()
 	}
-	for name, object := range visibleObjects(b.view, manifest.KindRoute, b.tenant) {
-		route := *object.Spec.(*manifest.Route)
-		// Copied, because the loop below must not modify the shared original.
-		route.Targets = slices.Clone(route.Targets)
-		routes[name] = route
-	}
-
-	for _, route := range routes {
-		for i, target := range route.Targets {
-			if provider, ok := visibleProviders[target.Provider]; ok {
-				route.Targets[i] = providers.WithModelDefaults(provider.Spec.(*manifest.Provider), target)
-			}
-		}
-	}
-	return routes
+	return windows
 }
 
 // routedProviders returns the providers that a route reaches. It leaves out all others, so that the
