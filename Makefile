@@ -43,7 +43,7 @@ run: node-programs ## Build and start one node with two demo tenants (ARGS: flag
 	bin/bulkhead dev $(ARGS)
 
 .PHONY: demo
-demo: node-programs ## Like run, with simulated traffic, an exhausted budget and a worker crash
+demo: node-programs ## Start a node with weeks of simulated usage, signed statements, alerts and live traffic
 	bin/bulkhead dev --demo $(ARGS)
 
 # The programs that a node starts. It needs bulkhead-gpu only on a machine with an NVIDIA driver.
@@ -77,8 +77,8 @@ release: build ## Build deb, rpm, tarball, OCI image, SBOM and checksums into di
 	scripts/release/build.sh
 
 .PHONY: clean
-clean: ## Remove bin/, dist/ and the data of `make run`
-	rm -rf bin dist .bulkhead
+clean: ## Remove bin/, dist/ and the data of `make run` and `make demo`
+	rm -rf bin dist .bulkhead .bulkhead-demo
 
 ##@ Test every change
 

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,46 +18,100 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The events that `bulkhead dev --demo` announces really happen. The live dashboard `bulkhead top` shows them,
-// both in a pipe and on a terminal.
-func TestLiveDashboardCommandShowsTheEventsThatDemoModeAnnounces(t *testing.T) {
-	longParallelTest(t)
-	if now := time.Now().UTC(); now.Add(5*testbed.Timeout).Day() != now.Day() {
-		t.Skip("the demo's budget and the counters of top reset at midnight UTC, which is too close")
-	}
+// timeZoneAtMidday returns a time zone in which it is about noon, so that no day ends during a test.
+func timeZoneAtMidday() string {
+	return fmt.Sprintf("Etc/GMT%+d", time.Now().UTC().Hour()-12) // The sign of these names is reversed.
+}
+
+// startDemo starts `bulkhead dev --demo` with a provider key in its environment.
+func startDemo(t *testing.T) *node {
 	n := newNode(t)
 	n.ConfigureDev("--demo")
+	env := []string{"TZ=" + timeZoneAtMidday(), "OPENAI_API_KEY=sk-never-used"}
+	n.Command = func(program string, args ...string) *exec.Cmd {
+		return exec.Command("env", slices.Concat(env, []string{program}, args)...)
+	}
 	n.start()
-	shows := func(pattern string, text func() string) (found []string) {
-		t.Helper()
-		eventually(t, pattern, func() error {
-			got := text()
-			found = regexp.MustCompile(pattern).FindStringSubmatch(got)
-			if found == nil {
-				return fmt.Errorf("not in\n%s", got)
-			}
-			return nil
-		})
-		return found
-	}
-	piped := func() string { return n.mustRun("", "top") }
-	// Wait for a growing request count in three steps, so that a slow machine gets a full timeout for each.
-	for _, requests := range []string{`\d+`, `[7-9]|\d\d+`, `1[4-9]|[2-9]\d|\d{3,}`} {
-		shows(`\ninitech +\S+ +\S+ +(`+requests+`) `, piped)
-	}
-	narration := shows(`run out after [1-9].*\n.*kill -9 (\d+).*\n.*by process (\d+) .* acme had \d+ responses and (\d+) errors`, func() string {
-		out, _ := os.ReadFile(filepath.Join(n.Dir, "stdout"))
-		return string(out)
-	})
-	if narration[1] == narration[2] || narration[3] != "0" {
-		t.Errorf("want a new worker and an unaffected neighbor: %s", narration[0])
-	}
-	shows(`^TENANT[^\x1b]*\ninitech +[\d.]+ +▁█ +\d+ +0 +[1-9]\d* +0\.0(19\d|200) USD +(99|100)% \[=+ ?\] cost per day\n[^\x1b]*$`, piped)
+	return n
+}
 
-	shows(`(?s)dev +leader +alive.*\x1b\[31minitech`, func() string { return n.captureTopCommandScreen(100, 24, "NO_COLOR=") })
-	shows(`initech.*cost per day`, func() string { return n.captureTopCommandScreen(80, 24, "NO_COLOR=1") })
+// waitForMatch waits until text returns a match of pattern, and returns its submatches.
+func waitForMatch(t *testing.T, pattern string, text func() string) (found []string) {
+	t.Helper()
+	eventually(t, pattern, func() error {
+		got := text()
+		found = regexp.MustCompile(pattern).FindStringSubmatch(got)
+		if found == nil {
+			return fmt.Errorf("not in\n%s", got)
+		}
+		return nil
+	})
+	return found
+}
+
+func TestDemoShowsWhatItAnnounces(t *testing.T) {
+	longParallelTest(t)
+	demo := startDemo(t)
+	output := func() string { return fileText(t, filepath.Join(demo.Dir, "stdout")) }
+	month := waitForMatch(t, `statement show (\S+)`, output)[1]
+
+	t.Run("commands of the tour", func(t *testing.T) {
+		tour := waitForMatch(t, `(?s)another shell:\n(.*)\n\n`, output)[1]
+		shell := exec.CommandContext(t.Context(), "sh", "-euc", tour)
+		shell.Dir = t.TempDir()
+		out, err := shell.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%v:\n%s", err, out)
+		}
+		for _, want := range []string{`legal +chat-private`, `research +spike`, `engineering, ` + month + `: [1-9]`, `email:1`, `"hello"`} {
+			if !regexp.MustCompile(want).Match(out) {
+				t.Errorf("no match of %s in:\n%s", want, out)
+			}
+		}
+	})
+	t.Run("only simulated providers", func(t *testing.T) {
+		if providers := demo.forSubtest(t).mustRun("", "get", "providers"); strings.Contains(providers, "openai") {
+			t.Errorf("the demo has set up a provider from its environment:\n%s", providers)
+		}
+	})
+	t.Run("live masking", func(t *testing.T) {
+		waitForMatch(t, `charged twice on my card \[`, func() string {
+			return demo.forSubtest(t).mustRun("", "logs", "--tenant", "support", "--content", "--limit", "5", "-o", "json")
+		})
+	})
+	t.Run("worker crash", func(t *testing.T) {
+		story := waitForMatch(t, `(?s)kill -9 (\d+).*process (\d+) now serves .* responses \(failed requests: (\d+)\)`, output)
+		if story[1] == story[2] || story[3] != "0" {
+			t.Errorf("want a new worker and an unaffected neighbor: %s", story[0])
+		}
+	})
+	t.Run("top", func(t *testing.T) {
+		waitForMatch(t, `research has used up its daily budget`, output)
+		checkTopShowsExhaustedBudget(t, demo.forSubtest(t))
+	})
+	t.Run("restart repeats no history", func(t *testing.T) {
+		n := demo.forSubtest(t)
+		pastUsage := func() string {
+			return n.mustRun("", "usage", "report", "--by", "tenant,day", "--to", "yesterday", "-o", "csv")
+		}
+		before := pastUsage()
+		demo.stop()
+		demo.start()
+		if after := pastUsage(); after != before || strings.Count(before, "\n") < 100 {
+			t.Errorf("past usage before the restart:\n%s\nand after it:\n%s", before, after)
+		}
+	})
+}
+
+// checkTopShowsExhaustedBudget checks `bulkhead top` on the demo, both in a pipe and on terminals of several sizes.
+func checkTopShowsExhaustedBudget(t *testing.T, n *node) {
+	piped := func() string { return n.mustRun("", "top") }
+	waitForMatch(t, `^TENANT[^\x1b]*\nresearch .* 2[45]\.\d+ USD +(99|100)% \[=+ ?\] cost per day\n[^\x1b]*$`, piped)
+	waitForMatch(t, `(?s)demo +leader +alive.*\x1b\[31mresearch`, func() string { return n.captureTopCommandScreen(100, 24, "NO_COLOR=") })
+	waitForMatch(t, `research.*cost per day`, func() string { return n.captureTopCommandScreen(80, 24, "NO_COLOR=1") })
+
 	small := strings.ReplaceAll(n.captureTopCommandScreen(40, 8, "NO_COLOR=1"), "\x1b[K\r", "")
-	if strings.Contains(small, "\x1b") || strings.Count(small, "\n") != 7 || !strings.HasSuffix(small, "and 2 more") {
+	if strings.Contains(small, "\x1b") || strings.Count(small, "\n") != 7 || !strings.HasSuffix(small, "and 4 more") {
 		t.Errorf("want 8 lines without color: %q", small)
 	}
 	for line := range strings.Lines(small) {

@@ -76,6 +76,9 @@ type Tuning struct {
 	ReceiptInterval time.Duration `json:"receipt_interval"`  // maximum delay before a receipt is sent; default 1 s
 	LogLevel        string        `json:"log_level"`         // zap level name; default "info"
 	ReportMetrics   bool          `json:"report,omitempty"`  // whether the worker sends Report messages
+
+	// AcceptSimulatedHistory lets the supervisor send SimulatedRequests. Only the demo sets it; no configuration can.
+	AcceptSimulatedHistory bool `json:"accept_simulated_history,omitempty"`
 }
 
 // Sandbox selects the isolation layers that a process applies to itself, and which of them are

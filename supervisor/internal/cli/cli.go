@@ -42,7 +42,7 @@ type DevOptions struct {
 	Listen      string // address of the inference API
 	AdminListen string
 	AllowPlain  bool      // allows HTTP without TLS on non-loopback addresses
-	Demo        bool      // runs a demo that sends traffic, exhausts a budget and kills a worker
+	Demo        bool      // runs a simulated company with past usage and live traffic
 	Nodes       int       // 1, or 3 for a cluster on loopback addresses
 	Out         io.Writer // receives the getting-started instructions
 }

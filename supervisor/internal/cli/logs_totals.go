@@ -52,7 +52,7 @@ func parseAtFlag(text string, now time.Time) (from time.Time, length time.Durati
 // in the tenant's request log and not in the ledger.
 func logGroupByFields() []string {
 	return []string{"user", "feature", "endpoint", "code", "outcome", "client", "key_id", "key_owner",
-		"service_account", "project", "env", "model", "provider", "instructions", "hour"}
+		"service_account", "project", "env", "model", "provider", "instructions", "found", "hour"}
 }
 
 // requestGroupTotals holds the totals of the requests that have the same dimension values and currency.

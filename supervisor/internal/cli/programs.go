@@ -50,6 +50,9 @@ func (a *app) devCommand() *cobra.Command {
 			if opts.Demo && opts.Nodes != 1 {
 				return usageErrorf("--demo requires a single node")
 			}
+			if opts.Demo && !cmd.Flags().Changed("data") {
+				opts.Data += "-demo"
+			}
 			data, err := filepath.Abs(opts.Data)
 			if err != nil {
 				return fmt.Errorf("resolve data directory: %w", err)
@@ -64,7 +67,7 @@ func (a *app) devCommand() *cobra.Command {
 	c.Flags().BoolVar(&opts.AllowPlain, "allow-plain", false,
 		"serve HTTP without TLS on non-loopback addresses, for example in a container")
 	c.Flags().BoolVar(&opts.Demo, "demo", false,
-		"generate demo activity: three teams send requests, a budget is exhausted, a worker is killed")
+		"run a simulated company with weeks of usage, statements, alerts and live traffic (default --data: ./.bulkhead-demo)")
 	c.Flags().IntVar(&opts.Nodes, "nodes", 1, "number of nodes: 1, or 3 for a local cluster whose first node uses the listen addresses")
 	return c
 }

@@ -146,11 +146,16 @@ func (adm *Admission) start(attempt Attempt, reservation *limits.Reservation) er
 		err = adm.writeAttemptRecord(journal.KindIntent)
 	}
 	if err != nil {
-		adm.accountant.unfinishedAttempts.remove(reservation.ID)
-		adm.accountant.limiter.Cancel(reservation)
+		adm.cancelReservation()
 		return err
 	}
 	return nil
+}
+
+// cancelReservation releases the reservation of a request whose intent could not be written.
+func (adm *Admission) cancelReservation() {
+	adm.accountant.unfinishedAttempts.remove(adm.reservation.ID)
+	adm.accountant.limiter.Cancel(adm.reservation)
 }
 
 // writeAttemptRecord appends the journal record that announces the current upstream attempt (KindIntent) or raises its

@@ -28,7 +28,7 @@ type queryServer struct {
 }
 
 // newQueryHandler returns the handler of the query socket. The methods of queryServer describe its routes.
-func newQueryHandler(accountant *accounting.Accountant, log *zap.Logger) http.Handler {
+func newQueryHandler(accountant *accounting.Accountant, log *zap.Logger) *http.ServeMux {
 	s := &queryServer{accountant: accountant, log: log}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /logs", s.serveLogs)

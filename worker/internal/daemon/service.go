@@ -109,7 +109,11 @@ func newService(w *worker) (*service, error) {
 		ErrorLog:       errorLog,
 		MaxHeaderBytes: 64 << 10,
 	}
-	s.queryHTTPServer = &http.Server{Handler: newQueryHandler(w.accountant, w.log), ErrorLog: errorLog, ReadHeaderTimeout: 5 * time.Second}
+	queries := newQueryHandler(w.accountant, w.log)
+	if tuning.AcceptSimulatedHistory {
+		queries.HandleFunc("POST /history", s.serveSimulatedHistory)
+	}
+	s.queryHTTPServer = &http.Server{Handler: queries, ErrorLog: errorLog, ReadHeaderTimeout: 5 * time.Second}
 	s.startServer(s.requestServer, socks.requests)
 	s.startServer(s.queryHTTPServer, socks.queries)
 	w.background.Go(func() { s.sendReceipts(cmp.Or(tuning.ReceiptInterval, defaultReceiptInterval)) })

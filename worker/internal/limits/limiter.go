@@ -168,6 +168,13 @@ func (l *Limiter) advanceClock(now time.Time) {
 	l.cal.advance(now.UnixNano())
 }
 
+// LatestTime returns the latest wall clock time that the limiter has seen, including before a restart.
+func (l *Limiter) LatestTime() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Unix(0, l.cal.latestUnixNanos)
+}
+
 // hasMonotonicReading reports whether t carries a monotonic clock reading.
 func hasMonotonicReading(t time.Time) bool { return t != t.Round(0) }
 

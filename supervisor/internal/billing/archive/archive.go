@@ -51,9 +51,9 @@ const (
 	// dayArchiveDelay is how long after the end of a day its usage is archived. Usage that is reported later
 	// goes into the next version of the month's archive file.
 	dayArchiveDelay = 24 * time.Hour
-	// monthlyStatementDelay is how long after the end of a month its bill (statement) is issued. Usage that is
+	// StatementDelay is how long after the end of a month its bill (statement) is issued. Usage that is
 	// reported later goes into the next statement.
-	monthlyStatementDelay = 3 * 24 * time.Hour
+	StatementDelay = 3 * 24 * time.Hour
 	// missingFileFetchTimeout is how long this node tries to fetch a file that is not replicated before it treats
 	// the file as lost.
 	missingFileFetchTimeout = 24 * time.Hour
@@ -105,7 +105,7 @@ func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, err
 			return readStatement(file)
 		}
 	}
-	if month < time.Now().Add(-monthlyStatementDelay-archiveRunInterval).Format(monthLayout) {
+	if month < time.Now().Add(-StatementDelay-archiveRunInterval).Format(monthLayout) {
 		return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement for "+month+" because it had no usage.")
 	}
 	return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound,
@@ -229,7 +229,7 @@ func nextPeriodToArchive(last *command.ArchiveUsage, oldest string, now time.Tim
 	} else {
 		c.Month = max(oldest, now.AddDate(0, -maxPastMonthsWithStatement, 0).Format(monthLayout))[:len(monthLayout)]
 	}
-	c.Final = c.Month < now.Add(-monthlyStatementDelay).Format(monthLayout)
+	c.Final = c.Month < now.Add(-StatementDelay).Format(monthLayout)
 	c.Until = min(c.Month+"-31", now.Add(-dayArchiveDelay).AddDate(0, 0, -1).Format(time.DateOnly))
 	if last != nil {
 		c.Until = max(c.Until, last.Until) // The tenant's time zone may have changed.

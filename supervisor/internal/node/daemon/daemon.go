@@ -90,6 +90,8 @@ type Node struct {
 	alerts        *alerting.Monitor
 	audit         *auditLog
 
+	simulatedHistory HistoryFunc // nil except in the demo
+
 	// The data port and the admin port.
 	apiKeyTable   *keytable.Table
 	router        *relay.Router
@@ -107,6 +109,7 @@ type Node struct {
 
 	firstLeaseAcquired chan struct{} // closed when the node acquires a lease for the first time
 	leaseAcquired      chan struct{} // signaled whenever the node acquires a lease; buffers one signal
+	serving            chan struct{} // closed when Run begins to serve requests
 	shuttingDown       atomic.Bool   // set when Run begins to drain
 	fatalErrors        chan error    // receives the error that stops the node; buffers one error
 	closers            []func()      // cleanup functions, in the order of opening
@@ -116,6 +119,10 @@ type Node struct {
 type Options struct {
 	CreateKey bool   // create the file cluster.key_file if it is missing
 	Version   string // version of the build
+
+	// SimulatedHistory is past usage that Run records before it serves. It is for the demo, and nil on every other node,
+	// whose workers then do not accept simulated usage.
+	SimulatedHistory HistoryFunc
 }
 
 // Open creates a node and opens its ports, without serving yet. If it fails, it closes everything
@@ -129,9 +136,11 @@ func Open(ctx context.Context, cfg configs.Server, opts Options) (*Node, error) 
 		cfg:                cfg,
 		log:                log,
 		version:            opts.Version,
+		simulatedHistory:   opts.SimulatedHistory,
 		metrics:            prometheus.NewRegistry(),
 		firstLeaseAcquired: make(chan struct{}),
 		leaseAcquired:      make(chan struct{}, 1),
+		serving:            make(chan struct{}),
 		fatalErrors:        make(chan error, 1),
 	}
 
@@ -198,6 +207,9 @@ func (n *Node) Cluster() *cluster.Node { return n.cluster }
 // Tenants returns the manager of the node's workers.
 func (n *Node) Tenants() *tenants.Manager { return n.tenants }
 
+// Serving returns a channel that is closed when Run begins to serve requests.
+func (n *Node) Serving() <-chan struct{} { return n.serving }
+
 // view returns the current replicated state.
 func (n *Node) view() *state.View { return n.cluster.State().View() }
 
@@ -211,8 +223,8 @@ func (n *Node) isLeader() bool {
 // path is too long for Unix sockets, it also creates a temporary directory for them.
 func (n *Node) makeDirectories() error {
 	dataDir := n.cfg.DataDir
-	if err := member.PrepareDataDir(dataDir); err != nil {
-		return explainDataDirError(dataDir, err)
+	if err := PrepareDataDir(dataDir); err != nil {
+		return err
 	}
 	for _, name := range []string{pluginBlobClass, weights.Class, usageBlobClass, auditBlobClass, spawnScratchDir} {
 		if err := os.MkdirAll(filepath.Join(dataDir, name), 0o700); err != nil {
@@ -231,6 +243,11 @@ func (n *Node) makeDirectories() error {
 	n.socketDir = tempDir
 	n.onClose(func() { os.RemoveAll(tempDir) })
 	return nil
+}
+
+// PrepareDataDir creates dataDir as Open would, for callers that have to write to it first.
+func PrepareDataDir(dataDir string) error {
+	return explainDataDirError(dataDir, member.PrepareDataDir(dataDir))
 }
 
 // CheckDataDir returns the error with which Open would refuse the format of dataDir. It writes nothing.

@@ -80,6 +80,12 @@ func (n *Node) Run(ctx context.Context) error {
 	n.registerPeerHandlers()
 
 	n.waitForSoleMemberLease(serving)
+	if err := n.loadSimulatedHistory(serving); err == nil {
+		taskGroup{background, group}.start(n.usageArchive.Run, n.alerts.Run)
+		close(n.serving)
+	} else if serving.Err() == nil {
+		n.fail(err)
+	}
 	group.Go(func() error { return n.gateway.Run(context.Background()) })
 	group.Go(func() error { return serveAdmin(adminServer, n.adminListener) })
 	n.log.Info("serving", zap.Stringer("data", n.DataAddr()), zap.Stringer("admin", n.AdminAddr()))
@@ -94,7 +100,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return errors.Join(failure, group.Wait())
 }
 
-// startBackgroundTasks starts the loops of all components.
+// startBackgroundTasks starts the loops of all components, except for those of billing.
 func (n *Node) startBackgroundTasks(tasks taskGroup) {
 	go n.disk.run(tasks.ctx) // not waited for, because it blocks if the disk hangs
 
@@ -103,7 +109,7 @@ func (n *Node) startBackgroundTasks(tasks taskGroup) {
 	n.blobs.start(tasks, n.cluster.Watch, n.log)
 	n.audit.start(tasks)
 	tasks.start(n.erasure.driver.Run, n.erasure.agent.Run)
-	tasks.start(n.usageArchive.Run, n.alerts.Run, n.gpuSliceManager.Run, n.keyShares.exchange.Run, n.router.Run)
+	tasks.start(n.gpuSliceManager.Run, n.keyShares.exchange.Run, n.router.Run)
 	if n.sso != nil {
 		tasks.start(n.sso.Run)
 	}

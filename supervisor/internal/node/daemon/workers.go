@@ -117,6 +117,8 @@ func (n *Node) workerTuning() control.Tuning {
 		ReceiptInterval: worker.ReceiptInterval,
 		LogLevel:        n.cfg.Log.Level,
 		ReportMetrics:   true,
+
+		AcceptSimulatedHistory: n.simulatedHistory != nil,
 	}
 }
 

@@ -23,7 +23,7 @@ const gettingStartedFormat = `
   then try:
   %[2]s top                  # live view of tenants, rates, spend and limits
   %[2]s logs --tenant acme   # the request log
-  %[2]s dev --demo           # instead of this node: a node with sample traffic
+  %[2]s dev --demo           # instead of this node: a node with weeks of simulated usage
 
 `
 

@@ -45,7 +45,7 @@ func (c *localCluster) seedDemoTenants(ctx context.Context) error {
 		{"BULKHEAD_ADDR", adminURLs},
 		{"BULKHEAD_TOKEN", c.adminToken},
 	}
-	_, err := writeEnvFile(c.dataDir, vars, func(key demoKey, previous string) (string, error) {
+	_, err := writeEnvFile(c.dataDir, vars, demoKeys, func(key demoKey, previous string) (string, error) {
 		if isActiveKey(previous, existingKeys) {
 			return previous, nil
 		}
@@ -71,7 +71,7 @@ func isActiveKey(secret string, keys []wire.Key) bool {
 func hasDemoAccount(objects []listedObject, key demoKey) bool {
 	return slices.ContainsFunc(objects, func(object listedObject) bool {
 		meta := object.Metadata
-		return object.Kind == manifest.KindServiceAccount && meta.Tenant == string(key.tenant) && meta.Name == demoAccount
+		return object.Kind == manifest.KindServiceAccount && meta.Tenant == string(key.tenant) && meta.Name == key.account
 	})
 }
 
@@ -79,7 +79,7 @@ func hasDemoAccount(objects []listedObject, key demoKey) bool {
 func (c *localCluster) createKey(ctx context.Context, key demoKey) (string, error) {
 	var created wire.KeyCreated
 	err := c.runCLIJSON(ctx, &created, "key", "create",
-		"--tenant", string(key.tenant), "--project", demoProject, "--env", key.environment, "--service-account", demoAccount)
+		"--tenant", string(key.tenant), "--project", key.project, "--env", key.environment, "--service-account", key.account)
 	return created.Key, err
 }
 

@@ -34,7 +34,7 @@ type Options struct {
 	AdminListen string    // address of the admin port, on the first node
 	AllowPlain  bool      // allow plain HTTP on addresses other than loopback
 	Nodes       int       // number of nodes; 0 means 1
-	Demo        bool      // add a third tenant and send traffic; only for a single node
+	Demo        bool      // run the simulated company of package demo instead of acme and globex; only for a single node
 	Version     string    // version of the build
 	Out         io.Writer // receives the startup banner and the demo's commentary
 }
@@ -46,30 +46,31 @@ func Run(ctx context.Context, opts Options) error {
 	if err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
+	if err := checkDataDirPurpose(opts); err != nil {
+		return err
+	}
+	if opts.Demo {
+		return runDemo(ctx, opts)
+	}
 	if opts.Nodes > 1 {
 		return runCluster(ctx, opts)
 	}
 	return runSingleNode(ctx, opts)
 }
 
-// The project and the service account of all demo keys.
-const (
-	demoProject = "chat"
-	demoAccount = "web"
-)
-
 // demoKey describes an API key in dev.env.
 type demoKey struct {
 	envVarName  string
 	tenant      bulkhead.TenantID
+	project     string
 	environment string
+	account     string
 }
 
 var demoKeys = []demoKey{
-	{"ACME_PROD_KEY", "acme", "prod"},
-	{"ACME_TEST_KEY", "acme", "test"},
-	{"GLOBEX_PROD_KEY", "globex", "prod"},
-	{"INITECH_PROD_KEY", "initech", "prod"},
+	{"ACME_PROD_KEY", "acme", "chat", "prod", "web"},
+	{"ACME_TEST_KEY", "acme", "chat", "test", "web"},
+	{"GLOBEX_PROD_KEY", "globex", "chat", "prod", "web"},
 }
 
 // envVar is one variable of dev.env.
@@ -80,15 +81,15 @@ type envVar struct{ name, value string }
 // does not exist.
 type keyIssuer func(key demoKey, previous string) (string, error)
 
-// writeEnvFile writes vars and the demo keys to dev.env in dataDir, and returns the keys by variable.
-func writeEnvFile(dataDir string, vars []envVar, issue keyIssuer) (map[string]string, error) {
+// writeEnvFile writes vars and keys to dev.env in dataDir, and returns the keys by variable.
+func writeEnvFile(dataDir string, vars []envVar, keys []demoKey, issue keyIssuer) (map[string]string, error) {
 	path := filepath.Join(dataDir, "dev.env")
 	previous, err := readEnvFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read dev.env: %w", err)
 	}
 	secrets := map[string]string{}
-	for _, key := range demoKeys {
+	for _, key := range keys {
 		secret, err := issue(key, previous[key.envVarName])
 		if err != nil {
 			return nil, fmt.Errorf("create %s: %w", key.envVarName, err)

@@ -3,13 +3,12 @@ package dev
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
-	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster"
@@ -22,6 +21,27 @@ import (
 
 // runSingleNode runs one node in this process until ctx ends.
 func runSingleNode(ctx context.Context, opts Options) error {
+	node, err := openNode(ctx, singleNodeConfig(opts), daemon.Options{CreateKey: true, Version: opts.Version})
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+
+	if err := createDemoTenants(ctx, node.Cluster()); err != nil {
+		return fmt.Errorf("set up the demo tenants: %w", err)
+	}
+	env, err := writeNodeEnvFile(ctx, node, opts.Data, demoKeys)
+	if err != nil {
+		return err
+	}
+
+	printAddresses(opts, node, env)
+	printGettingStarted(opts.Out, node.SandboxLayers(), opts.Data)
+	return node.Run(ctx)
+}
+
+// singleNodeConfig returns the configuration of a node in this process.
+func singleNodeConfig(opts Options) configs.Server {
 	cfg := configs.Defaults()
 	cfg.NodeID = "dev"
 	cfg.DataDir = opts.Data
@@ -31,65 +51,53 @@ func runSingleNode(ctx context.Context, opts Options) error {
 	cfg.Cluster.KeyFile = filepath.Join(opts.Data, "cluster.key")
 	cfg.Isolation.Mode = configs.BestEffort
 	cfg.Log.Level = "warn"
-	if err := cfg.Validate(); err != nil {
-		return err
-	}
-
-	node, err := daemon.Open(ctx, cfg, daemon.Options{CreateKey: true, Version: opts.Version})
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%w; choose other ports with --listen and --admin-listen", err)
-	}
-	if err != nil {
-		return err
-	}
-	defer node.Close()
-
-	if err := createDemoTenants(ctx, node.Cluster(), opts.Demo); err != nil {
-		return fmt.Errorf("set up the demo tenants: %w", err)
-	}
-	token, err := node.AdminToken()
-	if err != nil {
-		return err
-	}
-	dataURL, adminURL := localURL(node.DataAddr().String()), localURL(node.AdminAddr().String())
-	vars := []envVar{{"BULKHEAD_URL", dataURL}, {"BULKHEAD_ADDR", adminURL}, {"BULKHEAD_TOKEN", token}}
-	keys, err := writeEnvFile(opts.Data, vars, func(key demoKey, previous string) (string, error) {
-		return issueKey(ctx, node.Cluster(), key, previous)
-	})
-	if err != nil {
-		return err
-	}
-
-	fmt.Fprintf(opts.Out, "bulkhead dev: data plane %s/v1, admin %s, data in %s\n", dataURL, adminURL, opts.Data)
-	printConsoleLink(opts.Out, adminURL+node.NewConsoleLink("dev", token))
-	printGettingStarted(opts.Out, node.SandboxLayers(), opts.Data)
-
-	var demo sync.WaitGroup
-	defer demo.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if opts.Demo {
-		demo.Go(func() { playDemo(ctx, opts.Out, node.Tenants(), dataURL, keys) })
-	}
-	return node.Run(ctx)
+	return cfg
 }
 
-// createDemoTenants creates acme and globex if there are no tenants. With withBudgetTenant it also
-// creates initech if that is missing.
-func createDemoTenants(ctx context.Context, node *cluster.Node, withBudgetTenant bool) error {
-	var manifests []string
-	view := node.State().View()
-	if len(view.Tenants()) == 0 {
-		manifests = append(manifests, demoTenantsYAML)
+// openNode validates cfg and opens a node in this process.
+func openNode(ctx context.Context, cfg configs.Server, opts daemon.Options) (*daemon.Node, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
 	}
-	if _, exists := view.Tenant("initech"); withBudgetTenant && !exists {
-		manifests = append(manifests, lowBudgetTenantYAML)
+	node, err := daemon.Open(ctx, cfg, opts)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil, fmt.Errorf("%w; choose other ports with --listen and --admin-listen", err)
 	}
-	if len(manifests) == 0 {
+	return node, err
+}
+
+// nodeEnv holds the values in the dev.env of a node in this process.
+type nodeEnv struct {
+	dataURL, adminURL, token string
+	keys                     map[string]string // API keys by variable
+}
+
+// writeNodeEnvFile writes the node's addresses, its admin token and the given keys to dev.env in dataDir.
+func writeNodeEnvFile(ctx context.Context, node *daemon.Node, dataDir string, keys []demoKey) (nodeEnv, error) {
+	token, err := node.AdminToken()
+	if err != nil {
+		return nodeEnv{}, err
+	}
+	env := nodeEnv{dataURL: localURL(node.DataAddr().String()), adminURL: localURL(node.AdminAddr().String()), token: token}
+	vars := []envVar{{"BULKHEAD_URL", env.dataURL}, {"BULKHEAD_ADDR", env.adminURL}, {"BULKHEAD_TOKEN", token}}
+	env.keys, err = writeEnvFile(dataDir, vars, keys, func(key demoKey, previous string) (string, error) {
+		return issueKey(ctx, node.Cluster(), key, previous)
+	})
+	return env, err
+}
+
+// printAddresses prints where the node listens and stores its data, and a link to its console.
+func printAddresses(opts Options, node *daemon.Node, env nodeEnv) {
+	fmt.Fprintf(opts.Out, "bulkhead dev: data plane %s/v1, admin %s, data in %s\n", env.dataURL, env.adminURL, opts.Data)
+	printConsoleLink(opts.Out, env.adminURL+node.NewConsoleLink("dev", env.token))
+}
+
+// createDemoTenants creates acme and globex if there are no tenants.
+func createDemoTenants(ctx context.Context, node *cluster.Node) error {
+	if len(node.State().View().Tenants()) > 0 {
 		return nil
 	}
-
-	objects, err := documents.Objects("demo.yaml", strings.NewReader(strings.Join(manifests, "---\n")))
+	objects, err := documents.Objects("demo.yaml", strings.NewReader(demoTenantsYAML))
 	if err != nil {
 		return err
 	}
@@ -111,14 +119,17 @@ func issueKey(ctx context.Context, node *cluster.Node, key demoKey, previous str
 	}
 
 	secret, hash := apikey.NewKey()
+	var id [10]byte
+	rand.Read(id[:])
 	_, err := node.Propose(ctx, &command.CreateKey{Key: command.Key{
-		ID:      bulkhead.KeyID(fmt.Sprintf("key_%s_%d", strings.ToLower(key.envVarName), time.Now().UnixMilli())),
+		ID:      bulkhead.KeyID(fmt.Sprintf("key_%x", id)),
 		Hash:    hash[:],
 		Display: apikey.Display(secret),
+		Label:   key.envVarName,
 		Tenant:  key.tenant,
-		Project: demoProject,
+		Project: key.project,
 		Env:     key.environment,
-		Account: demoAccount,
+		Account: key.account,
 	}})
 	if refusal, ok := errors.AsType[*bulkhead.Error](err); ok && refusal.Kind == bulkhead.NotFound {
 		return "", nil // the user has deleted the demo project
