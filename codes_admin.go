@@ -143,6 +143,8 @@ var adminCodes = [...]CodeSpec{
 	{"still_referenced", Conflict, "Another object refers to this object.", "Change or delete that object first."},
 	{"tenant_erasing", Conflict, "The tenant is being erased.", "Follow its progress with `bulkhead tenant erasures`."},
 	{"tenant_not_suspended", Conflict, "The tenant is not suspended.", "Suspend it with `bulkhead tenant suspend` first."},
+	{"tls_required", PermissionDenied, "A credential in plain text was sent over an unencrypted connection.",
+		"Use HTTPS or `bulkhead apply`, which encrypts credentials itself, and consider replacing the credential."},
 	{"token_exists", Conflict, "A join token with this ID already exists.", "Create a new token with `bulkhead cluster token`."},
 	{"token_expired", PermissionDenied, "The join token has expired.", "Create a new token with `bulkhead cluster token`."},
 	{"token_unknown", PermissionDenied, "The join token is not valid.", "Create a new token with `bulkhead cluster token`."},

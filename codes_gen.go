@@ -197,6 +197,7 @@ const (
 	CodeTenantNotSuspended          Code = "tenant_not_suspended"
 	CodeTenantSuspended             Code = "tenant_suspended"
 	CodeTenantUnavailable           Code = "tenant_unavailable"
+	CodeTLSRequired                 Code = "tls_required"
 	CodeTokenExists                 Code = "token_exists"
 	CodeTokenExpired                Code = "token_expired"
 	CodeTokenUnknown                Code = "token_unknown"

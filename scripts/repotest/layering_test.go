@@ -139,8 +139,9 @@ var allowedImports = []struct {
 	{"plugins/translate", "it handles the clients' APIs and no provider's", importsAllowedForAdapters},
 
 	{"supervisor/internal/console", "it is a client of the admin API, so authorization and auditing apply to all its actions",
-		". configs/documents configs/manifest supervisor/internal/admin/client supervisor/internal/admin/wire " +
-			"supervisor/internal/billing/archive supervisor/internal/iam/access supervisor/internal/iam/signin"},
+		". configs/documents configs/manifest configs/providers supervisor/internal/admin/client supervisor/internal/admin/wire " +
+			"supervisor/internal/billing/archive supervisor/internal/iam/access supervisor/internal/iam/signin " +
+			"supervisor/internal/secrets/seal"},
 
 	{"worker/control", "the supervisor and the worker both import it", ". configs/manifest"},
 	{"worker/durable", "it only writes files", ""},

@@ -16,7 +16,7 @@ const roles = {
 };
 const shownByOwner = ['requests', 'request', 'users'];
 const acrossTenants = ['overview', 'tenants', 'policies', 'routes', 'cluster', 'statements'];
-const unlisted = { tenants: '', request: `&request=${request}`, statement: `&month=${month}` };
+const unlisted = { request: `&request=${request}`, statement: `&month=${month}` };
 
 async function walk(role, screens) {
   const cli = commandLine(origin, role);
@@ -24,7 +24,8 @@ async function walk(role, screens) {
   await page.goto((await cli('console')).link, { waitUntil: 'commit' });
   await page.waitForURL('overview');
   const listed = await page.$$eval('nav a', (all) => all.map((a) => a.pathname.split('/').pop()));
-  assert.deepEqual(listed.sort(), screens.filter((s) => !(s in unlisted)).sort());
+  const isListed = (screen) => (screen === 'tenants' ? ['admin', 'auditor'].includes(role) : !(screen in unlisted));
+  assert.deepEqual(listed.sort(), screens.filter(isListed).sort());
   for (const screen of screens) {
     const url =
       role === 'admin' && acrossTenants.includes(screen) ? screen : `${screen}?tenant=fraud${unlisted[screen] ?? ''}`;

@@ -172,7 +172,7 @@ async function testFirstDay() {
   await press(ada, 'Create a tenant');
   await submit(
     ada,
-    { Name: 'payments', Owner: 'olga@bank.example', 'Cost center': 'CC-7', 'Cost per day': '0.0000001' },
+    { Name: 'payments', Owner: 'olga@bank.example', 'Cost center': 'CC-7', 'Daily budget': '0.0000001' },
     'Show the plan',
   );
   await submit(ada, { 'to confirm': 'payments' }, 'Apply the plan');
@@ -203,7 +203,7 @@ async function testFirstDay() {
     .waitFor();
 
   await press(ada, 'Change limits');
-  await submit(ada, { 'Cost per day': '25.00' }, 'Show the plan');
+  await submit(ada, { 'Daily budget': '25.00' }, 'Show the plan');
   await submit(ada, { 'to confirm': 'payments' }, 'Apply the plan', 'plan');
   await ada.goto('requests');
   await settled(ada);
@@ -229,7 +229,7 @@ async function testFirstDay() {
     .waitFor();
   await olga.getByRole('row', { name: /limits present prod FAIL/ }).waitFor();
 
-  await submit(olga, {}, 'Keys', 'findings');
+  await submit(olga, {}, 'API keys', 'findings');
   await press(olga, /^Revoke/);
   await submit(olga, { 'to confirm': new URL(olga.url()).searchParams.get('id'), Reason: 'leaked' }, 'Revoke the key');
   assert.equal((await sendRequest()).status, 401);

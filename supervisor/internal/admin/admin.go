@@ -109,12 +109,15 @@ func (a *API) registerHandlers(cfg *Config, common *handlerBase) {
 // document.
 func humaConfig(version string) huma.Config {
 	cfg := huma.DefaultConfig("Bulkhead admin API", version)
+	cfg.Info.Description = apiDescription
+	cfg.Tags = openAPITags()
 	cfg.DocsPath = ""
 	cfg.SchemasPath = ""
 	cfg.CreateHooks = nil // The default hook adds $schema links to responses.
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = append(cfg.Transformers, problem.RedactValues)
 	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Object](), reflect.TypeFor[manifestSchema]())
+	documentErrorCode(cfg.Components.Schemas)
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer"}}
 	cfg.Security = []map[string][]string{{"token": {}}}
 	return cfg
@@ -160,7 +163,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // noSuchRouteMessage is the detail of the 404 response for a path that no operation has.
-const noSuchRouteMessage = "there is no such route"
+const noSuchRouteMessage = "the admin API has no operation with this path; see /openapi.json"
 
 // writeUnmatchedRoute responds with 404 or 405 as a problem document. It runs fallback, the ServeMux's own
 // plain-text error handler, to find out which of the two applies.

@@ -31,15 +31,10 @@ type alertHandlers struct {
 }
 
 func (h *alertHandlers) register(api *API) {
-	registerOperation(api, get("list-alerts", "/alerts", "List the usage alerts of the last 40 days, newest first"),
-		h.authzResourceFuncForList("alerts"), h.listAlerts)
-	registerOperation(api, post("ack-alert", "/tenants/{tenant}/alerts/{id}/ack",
-		"Acknowledge an alert and lift the limits that it imposed"),
-		h.authzResourceForAlertAck, h.ackAlert)
-	registerOperation(api, post("test-alert-rule", "/alert-rules/{name}/test", "Send a test message to the destination of an AlertRule"),
-		h.authzResourceForAlertRuleTest, h.sendTestAlert)
-	registerOperation(api, get("usage-digest", "/tenants/{tenant}/digest", "Get the daily usage report for the tenant's owner"),
-		h.authzResourceForTenantRead, h.getDailyUsageReport)
+	registerOperation(api, get("list-alerts", "/alerts"), h.authzResourceFuncForList("alerts"), h.listAlerts)
+	registerOperation(api, post("ack-alert", "/tenants/{tenant}/alerts/{id}/ack"), h.authzResourceForAlertAck, h.ackAlert)
+	registerOperation(api, post("test-alert-rule", "/alert-rules/{name}/test"), h.authzResourceForAlertRuleTest, h.sendTestAlert)
+	registerOperation(api, get("usage-digest", "/tenants/{tenant}/digest"), h.authzResourceForTenantRead, h.getDailyUsageReport)
 }
 
 func (h *alertHandlers) listAlerts(ctx context.Context, in *tenantFilterInput) (*response[[]wire.Alert], error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
@@ -70,10 +71,15 @@ func (h *objectHandlers) authzResourceForApply(ctx context.Context, in *applyInp
 		return resource, err
 	}
 
+	desired, err := h.sealPlaintextCredentials(caller, in.Body.Objects)
+	if err != nil {
+		return resource, err
+	}
+
 	current := view.AllObjects()
 	plan := &in.plan
 	plan.view = view
-	plan.desiredObjects = slices.Clone(in.Body.Objects)
+	plan.desiredObjects = desired
 	plan.problems = h.keepUnchangedCredentials(view, plan.desiredObjects)
 	managed := storedObjectsThatApplyMayPrune(caller.Principal, current, refsOf(plan.desiredObjects), resource.Tenants)
 	plan.diff = manifest.Diff(managed, plan.desiredObjects, in.Body.Prune)
@@ -147,7 +153,13 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 		}
 	}
 
-	_, err = h.commitAndAwaitEnforcement(ctx, "apply", in.commandID, cmd, affectedTenants(h.stateSnapshot(), plan.changedRefs())...)
+	tenants := affectedTenants(h.stateSnapshot(), plan.changedRefs())
+	_, err = h.commitAndAwaitEnforcement(ctx, "apply", in.commandID, cmd, tenants...)
+	if problem.Code(err) == bulkhead.CodeCommandIDReused && h.isInEffect(plan) {
+		// The request is a retry that overtook the first attempt. Its command differs only because this node has
+		// encrypted a credential again.
+		err = h.awaitTenantConfigOnAllNodes(ctx, "apply", tenants...)
+	}
 	return respond(out), err
 }
 
@@ -155,7 +167,7 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 // run. It covers the objects that cmd writes and deletes, their versions in view, and the API keys that expire
 // as a result.
 func hashOfPlannedChanges(view *state.View, cmd *command.Apply, expiredKeys []command.Key) (string, error) {
-	upserts, err := json.Marshal(cmd.Upsert)
+	upserts, err := json.Marshal(withoutNewCiphertexts(view, cmd.Upsert))
 	if err != nil {
 		return "", fmt.Errorf("encode plan: %w", err)
 	}

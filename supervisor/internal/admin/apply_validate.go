@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"crypto/subtle"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/danielgtaylor/huma/v2"
 )
 
@@ -158,66 +156,4 @@ func warnAboutTenfoldPriceChanges(view *state.View, objects []manifest.Object) [
 		}
 	}
 	return warnings
-}
-
-// keepUnchangedCredentials replaces each unchanged credential in desired by the stored ciphertext, and
-// reports credentials that cannot be decrypted. Sealing the same secret twice gives different bytes, but
-// applying a file twice must change nothing.
-//
-// An object without a credential keeps the stored one, because the output of "bulkhead get" has no
-// credentials and must be valid input. The exception is an object whose URL changes: its credential was
-// not meant for the new destination.
-func (h *objectHandlers) keepUnchangedCredentials(view *state.View, desired []manifest.Object) []manifest.Problem {
-	var problems []manifest.Problem
-	for i, object := range desired {
-		holder, ok := object.Spec.(manifest.CredentialHolder)
-		if !ok {
-			continue
-		}
-		var storedCiphertext []byte
-		stored, ok := storedSpec(view, object.Ref).(manifest.CredentialHolder)
-		if ok && stored.Secret() != nil {
-			storedCiphertext = stored.Secret().Sealed
-		}
-
-		var keep bool
-		var err error
-		if holder.Secret() != nil {
-			keep, err = h.isSameSecret(object.Ref, storedCiphertext, holder.Secret().Sealed)
-		} else if storedCiphertext != nil {
-			storedURL, _ := credentialDestination(stored)
-			desiredURL, _ := credentialDestination(holder)
-			keep = storedURL == desiredURL
-		}
-
-		if err != nil {
-			const reason = "cannot be decrypted with this cluster's key"
-			problems = append(problems, manifest.Problem{Ref: object.Ref, Field: "spec.credential", Reason: reason})
-		} else if keep {
-			desired[i].Spec = holder.WithSecret(&manifest.Credential{Sealed: storedCiphertext})
-		}
-	}
-	return problems
-}
-
-// isSameSecret reports whether two sealed credentials of ref have the same plaintext. It returns an
-// error if submitted cannot be decrypted.
-func (h *objectHandlers) isSameSecret(ref manifest.Ref, stored, submitted []byte) (bool, error) {
-	if len(submitted) == 0 {
-		return false, nil // Validation reports that the credential is not sealed.
-	}
-	sealContext := seal.CredentialContext(ref.Tenant, ref.SecretName())
-	submittedPlaintext, err := h.vault.Open(sealContext, submitted)
-	if err != nil {
-		return false, fmt.Errorf("open credential of %s: %w", ref, err)
-	}
-	defer clear(submittedPlaintext)
-
-	if len(stored) == 0 {
-		return false, nil
-	}
-	// If the stored credential was sealed to an earlier key, it cannot be opened and is replaced.
-	storedPlaintext, err := h.vault.Open(sealContext, stored)
-	defer clear(storedPlaintext)
-	return err == nil && subtle.ConstantTimeCompare(storedPlaintext, submittedPlaintext) == 1, nil
 }

@@ -39,20 +39,17 @@ type auditHandlers struct {
 }
 
 func (h *auditHandlers) register(api *API) {
-	search := get("audit", "/audit", "Search an audit log, newest first; by default the platform's")
-	registerOperation(api, search.withJSONLines("One record per line.", schemaOf[audit.Record](api)),
-		h.authzResourceForSearch, h.search)
+	search := get("audit", "/audit")
+	registerOperation(api, search.withJSONLines("One record per line.", schemaOf[audit.Record](api)), h.authzResourceForSearch, h.search)
 
-	verify := get("verify-audit", "/audit/verify", "Verify this node's replica of an audit log; by default of all logs")
+	verify := get("verify-audit", "/audit/verify")
 	registerOperation(api, verify.withJSONLines("One log per line, and then a summary with end and ok.", schemaOf[auditlog.LogReport](api)),
 		h.authzResourceForVerify, h.verify)
 
-	export := get("export-audit", "/audit/export", "Export an audit log for offline verification; by default the platform's")
-	registerOperation(api, export.withJSONLines("The records with their signed checkpoints.", nil),
-		h.authzResourceForExport, h.export)
+	export := get("export-audit", "/audit/export")
+	registerOperation(api, export.withJSONLines("The records with their signed checkpoints.", nil), h.authzResourceForExport, h.export)
 
-	registerOperation(api, get("audit-key", "/audit/key", "Get the public key that verifies checkpoints and exports"),
-		authzResourceFuncForPlatform[noInput]("key of the audit log"), h.getVerifierKey)
+	registerOperation(api, get("audit-key", "/audit/key"), authzResourceFuncForPlatform[noInput]("key of the audit log"), h.getVerifierKey)
 }
 
 // selectedLogName returns the name of the log that query selects, or defaultLog if it selects none.

@@ -49,25 +49,24 @@ type backupHandlers struct {
 }
 
 func (h *backupHandlers) register(api *API) {
-	save := get("save-snapshot", "/cluster/snapshot", "Download a snapshot of the replicated state, without the cluster key and key shares")
+	save := get("save-snapshot", "/cluster/snapshot")
 	registerOperation(api, save.withBinaryResponse("The snapshot."),
 		authzResourceFuncForPlatform[noInput]("the replicated state"), h.saveSnapshot)
 
-	restore := put("restore-snapshot", "/cluster/snapshot", "Replace the state of all members with a snapshot")
+	restore := put("restore-snapshot", "/cluster/snapshot")
 	registerOperation(api, restore.withBinaryRequest("The snapshot."),
 		authzResourceFuncForPlatform[restoreSnapshotInput]("the replicated state"), h.restoreSnapshot)
 
-	drill := post("drill-snapshot", "/cluster/snapshot/drill", "Report the effects that restoring a snapshot would have")
+	drill := post("drill-snapshot", "/cluster/snapshot/drill")
 	registerOperation(api, drill.withBinaryRequest("The snapshot."),
 		authzResourceFuncForPlatform[SnapshotUpload]("a snapshot"), h.dryRunSnapshotRestore)
 
-	escrow := post("save-shares", "/cluster/shares/escrow", "Download the tenants' key shares as an encrypted escrow file")
-	registerOperation(api, escrow.withBinaryResponse("An age-encrypted file."),
-		authzResourceForKeyShareBackup, h.backUpTenantKeyShares)
+	escrow := post("save-shares", "/cluster/shares/escrow")
+	registerOperation(api, escrow.withBinaryResponse("An age-encrypted file."), authzResourceForKeyShareBackup, h.backUpTenantKeyShares)
 
-	registerOperation(api, put("restore-shares", "/cluster/shares", "Restore key shares from an escrow file to the members"),
+	registerOperation(api, put("restore-shares", "/cluster/shares"),
 		authzResourceFuncForPlatform[restoreKeySharesInput](keySharesAuditObjectName), h.restoreTenantKeyShares)
-	registerOperation(api, post("rekey-cluster", "/cluster/rekey", "Seal every secret again with the first key in the nodes' key files"),
+	registerOperation(api, post("rekey-cluster", "/cluster/rekey"),
 		authzResourceFuncForPlatform[WriteInput]("cluster key"), h.reencryptSecretsWithNewClusterKey)
 }
 

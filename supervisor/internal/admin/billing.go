@@ -32,17 +32,11 @@ type billingHandlers struct {
 }
 
 func (h *billingHandlers) register(api *API) {
-	registerOperation(api, get("list-statements", "/statements", "List the closed months of tenants"),
-		h.authzResourceFuncForList("statements"), h.listStatements)
-	registerOperation(api, get("get-statement", "/statements/{tenant}/{month}", "Get a tenant's signed statement for a month"),
-		h.authzResourceForStatement, h.getStatement)
-	registerOperation(api, post("correct-charge", "/corrections",
-		"Correct a tenant's charges for a day; it appears on the current month's statement"),
-		h.authzResourceForCorrection, h.correctCharge)
-	registerOperation(api, get("get-receipt", "/receipts/{tenant}/{request}", "Get the receipt of a request with its inclusion proof"),
-		h.authzResourceForReceipt, h.getReceipt)
-	registerOperation(api, get("list-prices", "/prices", "List the versions of price books, newest first"),
-		authzResourceForPrices, h.listPrices)
+	registerOperation(api, get("list-statements", "/statements"), h.authzResourceFuncForList("statements"), h.listStatements)
+	registerOperation(api, get("get-statement", "/statements/{tenant}/{month}"), h.authzResourceForStatement, h.getStatement)
+	registerOperation(api, post("correct-charge", "/corrections"), h.authzResourceForCorrection, h.correctCharge)
+	registerOperation(api, get("get-receipt", "/receipts/{tenant}/{request}"), h.authzResourceForReceipt, h.getReceipt)
+	registerOperation(api, get("list-prices", "/prices"), authzResourceForPrices, h.listPrices)
 }
 
 func (h *billingHandlers) listStatements(ctx context.Context, in *tenantFilterInput) (*response[[]wire.ClosedMonth], error) {

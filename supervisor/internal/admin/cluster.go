@@ -49,18 +49,12 @@ type clusterHandlers struct {
 }
 
 func (h *clusterHandlers) register(api *API) {
-	registerOperation(api, get("status", "/status", "Show the status of this node"),
-		authzResourceFuncForPlatform[nodeStatusInput](""), h.showNodeStatus)
-	registerOperation(api, get("cluster-status", "/cluster", "Show the members, leader, leases and placement"),
-		authzResourceFuncForPlatform[noInput](""), h.showClusterStatus)
-	registerOperation(api, post("create-join-token", "/cluster/tokens", "Create a token with which one node can join").withStatusCreated(),
-		authzResourceForJoinToken, h.createJoinToken)
-	registerOperation(api, post("drain-node", "/cluster/nodes/{id}/drain", "Start or stop moving a node's tenants to other nodes"),
-		authzResourceForDrain, h.drainNode)
-	registerOperation(api, post("transfer-leadership", "/cluster/transfer", "Make another node the leader"),
-		authzResourceForLeaderTransfer, h.transferLeadership)
-	registerOperation(api, del("remove-node", "/cluster/nodes/{id}", "Remove a node from the cluster permanently"),
-		authzResourceForRemoveNode, h.removeNode)
+	registerOperation(api, get("status", "/status"), authzResourceFuncForPlatform[nodeStatusInput](""), h.showNodeStatus)
+	registerOperation(api, get("cluster-status", "/cluster"), authzResourceFuncForPlatform[noInput](""), h.showClusterStatus)
+	registerOperation(api, post("create-join-token", "/cluster/tokens").withStatusCreated(), authzResourceForJoinToken, h.createJoinToken)
+	registerOperation(api, post("drain-node", "/cluster/nodes/{id}/drain"), authzResourceForDrain, h.drainNode)
+	registerOperation(api, post("transfer-leadership", "/cluster/transfer"), authzResourceForLeaderTransfer, h.transferLeadership)
+	registerOperation(api, del("remove-node", "/cluster/nodes/{id}"), authzResourceForRemoveNode, h.removeNode)
 }
 
 // clusterStatus returns the status of the cluster, or the error for the client.

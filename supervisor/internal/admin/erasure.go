@@ -38,28 +38,19 @@ type erasureHandlers struct {
 
 func (h *erasureHandlers) register(api *API) {
 	const erasurePath = "/tenants/{tenant}/erasure"
-	registerOperation(api, post("erase-tenant", erasurePath,
-		"Revoke a tenant's keys and start erasing its data, or return the erasure in progress"),
-		h.authzResourceForErase, h.eraseTenant)
-	registerOperation(api, get("show-erasure", erasurePath, "Show how much data a tenant has and the progress of its erasure"),
-		h.authzResourceForLiveOrErasedTenant, h.showErasure)
-	registerOperation(api, del("cancel-erasure", erasurePath, "Cancel an erasure that has not started to destroy data; keys stay revoked"),
-		h.authzResourceForCancel, h.cancelErasure)
-	registerOperation(api, get("list-erasures", "/erasures", "List erasures, including finished ones"),
-		authzResourceFuncForPlatform[noInput]("erasures"), h.listErasures)
-	registerOperation(api, post("hold-tenant", "/tenants/{tenant}/hold", "Place a tenant under legal hold, or release the hold"),
-		h.authzResourceForLegalHold, h.setLegalHold)
-	registerOperation(api, get("show-certificate", "/tenants/{tenant}/certificate",
-		"Get the certificate of destruction of an erased tenant"),
+	registerOperation(api, post("erase-tenant", erasurePath), h.authzResourceForErase, h.eraseTenant)
+	registerOperation(api, get("show-erasure", erasurePath), h.authzResourceForLiveOrErasedTenant, h.showErasure)
+	registerOperation(api, del("cancel-erasure", erasurePath), h.authzResourceForCancel, h.cancelErasure)
+	registerOperation(api, get("list-erasures", "/erasures"), authzResourceFuncForPlatform[noInput]("erasures"), h.listErasures)
+	registerOperation(api, post("hold-tenant", "/tenants/{tenant}/hold"), h.authzResourceForLegalHold, h.setLegalHold)
+	registerOperation(api, get("show-certificate", "/tenants/{tenant}/certificate"),
 		h.authzResourceForLiveOrErasedTenant, h.showDataDestructionCertificate)
 
 	const exportPath = "/tenants/{tenant}/export"
-	export := get("export-tenant", exportPath, "Download all data of a tenant as a tar archive that is encrypted to an age key")
+	export := get("export-tenant", exportPath)
 	registerOperation(api, export.withBinaryResponse("The archive. A truncated archive fails to decrypt."),
 		h.authzResourceForExport, h.exportTenant)
-	registerOperation(api, post("confirm-export", exportPath,
-		"Confirm that the archive for which an erasure waits was downloaded completely"),
-		h.authzResourceForConfirmExport, h.confirmExport)
+	registerOperation(api, post("confirm-export", exportPath), h.authzResourceForConfirmExport, h.confirmExport)
 }
 
 // authzResourceForLiveOrErasedTenant returns the resource to authorize for a read whose URL path names a tenant. Unlike

@@ -22,12 +22,9 @@ type grantHandlers struct{ *handlerBase }
 
 func (h *grantHandlers) register(api *API) {
 	const grants = "/tenants/{tenant}/grants"
-	registerOperation(api, post("create-grant", grants, "Let a user read the tenant's request log for a limited time").withStatusCreated(),
-		h.authzResourceForCreate, h.createGrant)
-	registerOperation(api, get("list-grants", grants, "List the tenant's active and expired grants"),
-		h.authzResourceForTenantRead, h.listGrants)
-	registerOperation(api, del("revoke-grant", grants+"/{id}", "Revoke a grant before it expires"),
-		h.authzResourceForRevoke, h.revokeGrant)
+	registerOperation(api, post("create-grant", grants).withStatusCreated(), h.authzResourceForCreate, h.createGrant)
+	registerOperation(api, get("list-grants", grants), h.authzResourceForTenantRead, h.listGrants)
+	registerOperation(api, del("revoke-grant", grants+"/{id}"), h.authzResourceForRevoke, h.revokeGrant)
 }
 
 // authzResourceForCreate returns the resource to authorize for creating a grant. It also normalizes the grantee and

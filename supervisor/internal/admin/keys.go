@@ -33,28 +33,16 @@ type keyHandlers struct {
 }
 
 func (h *keyHandlers) register(api *API) {
-	registerOperation(api, post("create-key", "/keys",
-		"Create a key; the key or its link is shown only in this response").withStatusCreated(),
-		h.authzResourceForCreate, h.createKey)
-	registerOperation(api, post("rotate-key", "/keys/{id}/rotate",
-		"Create a successor with the same scopes; both keys overlap").withStatusCreated(),
-		h.authzResourceForRotate, h.rotateKey)
-	registerOperation(api, post("revoke-key", "/keys/{id}/revoke", "Revoke a key permanently on all nodes"),
-		h.authzResourceForKeyAction, h.revokeKey)
-	registerOperation(api, post("suspend-key", "/keys/{id}/suspend", "Reject a key on all nodes until it is resumed"),
-		h.authzResourceForKeyAction, h.suspendKey)
-	registerOperation(api, post("resume-key", "/keys/{id}/resume", "Accept a suspended key again"),
-		h.authzResourceForKeyAction, h.resumeKey)
-	registerOperation(api, post("revoke-keys", "/keys/revoke", "Revoke all keys of a user or a service account on all nodes"),
-		h.authzResourceForRevokeKeys, h.revokeKeys)
-	registerOperation(api, post("unwrap-key", "/unwrap", "Exchange the token of a one-time link for its key; needs no other credential"),
-		h.authzResourceForOneTimeLink, h.redeemOneTimeLink)
-	registerOperation(api, post("pass-launch", "/launches", "Record that a project passed the launch check, which allows long-lived keys"),
-		h.authzResourceForLaunchCheck, h.recordPassedLaunchCheck)
-	registerOperation(api, get("list-keys", "/keys", "List keys"),
-		h.authzResourceFuncForList("keys"), h.listKeys)
-	registerOperation(api, get("key-rotations", "/keys/rotations", "List rotated keys that are still valid, and whether they are in use"),
-		h.authzResourceFuncForList("keys"), h.listRotations)
+	registerOperation(api, post("create-key", "/keys").withStatusCreated(), h.authzResourceForCreate, h.createKey)
+	registerOperation(api, post("rotate-key", "/keys/{id}/rotate").withStatusCreated(), h.authzResourceForRotate, h.rotateKey)
+	registerOperation(api, post("revoke-key", "/keys/{id}/revoke"), h.authzResourceForKeyAction, h.revokeKey)
+	registerOperation(api, post("suspend-key", "/keys/{id}/suspend"), h.authzResourceForKeyAction, h.suspendKey)
+	registerOperation(api, post("resume-key", "/keys/{id}/resume"), h.authzResourceForKeyAction, h.resumeKey)
+	registerOperation(api, post("revoke-keys", "/keys/revoke"), h.authzResourceForRevokeKeys, h.revokeKeys)
+	registerOperation(api, post("unwrap-key", "/unwrap"), h.authzResourceForOneTimeLink, h.redeemOneTimeLink)
+	registerOperation(api, post("pass-launch", "/launches"), h.authzResourceForLaunchCheck, h.recordPassedLaunchCheck)
+	registerOperation(api, get("list-keys", "/keys"), h.authzResourceFuncForList("keys"), h.listKeys)
+	registerOperation(api, get("key-rotations", "/keys/rotations"), h.authzResourceFuncForList("keys"), h.listRotations)
 }
 
 type keyInput struct {

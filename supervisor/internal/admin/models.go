@@ -28,17 +28,14 @@ type modelHandlers struct {
 }
 
 func (h *modelHandlers) register(api *API) {
-	registerOperation(api, get("list-models", "/models", "Show the status of a tenant's hosted models"),
-		h.authzResourceForModelList, h.listModels)
+	registerOperation(api, get("list-models", "/models"), h.authzResourceForModelList, h.listModels)
 	// A model server may print prompts, so reading its output needs the same permission as reading the request
 	// log.
-	registerOperation(api, get("model-output", "/models/{model}/output", "Show the recent output of a hosted model's servers"),
-		h.authzResourceForServerOutput, h.showModelServerOutput)
+	registerOperation(api, get("model-output", "/models/{model}/output"), h.authzResourceForServerOutput, h.showModelServerOutput)
 
 	// This only stores a file. The Weights object that refers to it is applied like any other object.
-	upload := put("upload-weights", "/weights/{name}/files/{sha256}", "Upload a file of a model, unless this node has it already")
-	registerOperation(api, upload.withBinaryRequest("The file."),
-		h.authzResourceForUpload, h.uploadWeights)
+	upload := put("upload-weights", "/weights/{name}/files/{sha256}")
+	registerOperation(api, upload.withBinaryRequest("The file."), h.authzResourceForUpload, h.uploadWeights)
 }
 
 type listModelsInput struct {

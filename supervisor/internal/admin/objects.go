@@ -28,16 +28,13 @@ type objectHandlers struct {
 }
 
 func (h *objectHandlers) register(api *API) {
-	apply := post("apply", "/apply", "Apply manifests atomically")
+	apply := post("apply", "/apply")
 	apply.MaxBodyBytes = 2 * state.MaxSize // The state machine's own size limit gives a clearer error.
 	registerOperation(api, apply, h.authzResourceForApply, h.apply)
 
-	registerOperation(api, get("list-objects", "/objects", "List objects of the desired state"),
-		authzResourceForObjectList, h.listObjects)
-	registerOperation(api, del("delete-object", "/objects", "Delete an object that no other object refers to"),
-		h.authzResourceForDelete, h.deleteObject)
-	registerOperation(api, get("sealing-key", "/sealing-key", "Get the public key to which credentials are sealed"),
-		authzResourceFuncForPlatform[noInput]("sealing key"), h.getSealingKey)
+	registerOperation(api, get("list-objects", "/objects"), authzResourceForObjectList, h.listObjects)
+	registerOperation(api, del("delete-object", "/objects"), h.authzResourceForDelete, h.deleteObject)
+	registerOperation(api, get("sealing-key", "/sealing-key"), authzResourceFuncForPlatform[noInput]("sealing key"), h.getSealingKey)
 }
 
 func authzResourceForObjectList(ctx context.Context, query *wire.ObjectsQuery) (authz.Resource, error) {

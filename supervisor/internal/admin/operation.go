@@ -19,31 +19,26 @@ const (
 	mediaTypeJSONLines = "application/x-ndjson"
 )
 
-// operation is the route and OpenAPI description of one operation.
+// operation is the route and the media types of one operation. Its description is in operationGroups.
 type operation struct{ huma.Operation }
 
 // newOperation returns an operation with the default limits. id is also the action in the rules of
 // package access and in audit events. Every method other than GET is audited as a write.
-func newOperation(id, method, path, summary string) operation {
+func newOperation(id, method, path string) operation {
 	return operation{huma.Operation{
 		OperationID:     id,
 		Method:          method,
 		Path:            basePath + path,
-		Summary:         summary,
 		MaxBodyBytes:    1 << 20,
 		BodyReadTimeout: 30 * time.Second,
 		Errors:          []int{http.StatusUnauthorized, http.StatusUnprocessableEntity, http.StatusInternalServerError},
 	}}
 }
 
-func get(id, path, summary string) operation { return newOperation(id, http.MethodGet, path, summary) }
-func post(id, path, summary string) operation {
-	return newOperation(id, http.MethodPost, path, summary)
-}
-func put(id, path, summary string) operation { return newOperation(id, http.MethodPut, path, summary) }
-func del(id, path, summary string) operation {
-	return newOperation(id, http.MethodDelete, path, summary)
-}
+func get(id, path string) operation  { return newOperation(id, http.MethodGet, path) }
+func post(id, path string) operation { return newOperation(id, http.MethodPost, path) }
+func put(id, path string) operation  { return newOperation(id, http.MethodPut, path) }
+func del(id, path string) operation  { return newOperation(id, http.MethodDelete, path) }
 
 // withStatusCreated makes the operation respond with 201 on success.
 func (op operation) withStatusCreated() operation {
@@ -80,6 +75,7 @@ func schemaOf[T any](api *API) *huma.Schema {
 
 // registerOperation registers an operation behind authorization and auditing.
 func registerOperation[I, O any](api *API, op operation, describe authz.DescribeFunc[I], handler func(context.Context, *I) (*O, error)) {
+	documentOperation(&op.Operation)
 	authz.Register(api.guard, api.huma, op.Operation, describe, handler)
 }
 

@@ -45,9 +45,7 @@ var unusedResourceReportCaveats = []string{
 type unusedResourceHandlers struct{ *handlerBase }
 
 func (h *unusedResourceHandlers) register(api *API) {
-	registerOperation(api, get("list-orphans", "/orphans",
-		"List keys, service accounts and tenants that are unused or have no valid owner"),
-		h.authzResourceForUnusedReport, h.listUnusedResources)
+	registerOperation(api, get("list-orphans", "/orphans"), h.authzResourceForUnusedReport, h.listUnusedResources)
 }
 
 func (h *unusedResourceHandlers) authzResourceForUnusedReport(ctx context.Context, query *wire.OrphansQuery) (authz.Resource, error) {

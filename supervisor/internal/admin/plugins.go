@@ -27,14 +27,12 @@ type pluginHandlers struct {
 }
 
 func (h *pluginHandlers) register(api *API) {
-	add := put("add-plugin", "/plugins/{name}", "Upload a plugin binary and register it by its SHA-256")
+	add := put("add-plugin", "/plugins/{name}")
 	registerOperation(api, add.withBinaryRequest(fmt.Sprintf("A static Linux binary of at most %d bytes.", maxPluginBytes)),
 		h.authzResourceForAdd, h.addPlugin)
 
-	registerOperation(api, get("list-plugins", "/plugins", "List registered plugins"),
-		authzResourceFuncForPlatform[noInput]("plugins"), h.listPlugins)
-	registerOperation(api, del("remove-plugin", "/plugins/{name}", "Remove a plugin that no provider uses"),
-		h.authzResourceForRemove, h.removePlugin)
+	registerOperation(api, get("list-plugins", "/plugins"), authzResourceFuncForPlatform[noInput]("plugins"), h.listPlugins)
+	registerOperation(api, del("remove-plugin", "/plugins/{name}"), h.authzResourceForRemove, h.removePlugin)
 }
 
 type addPluginInput struct {

@@ -49,19 +49,15 @@ type requestLogHandlers struct {
 }
 
 func (h *requestLogHandlers) register(api *API) {
-	logs := get("logs", "/logs", "Stream a tenant's request log, newest first")
-	registerOperation(api, logs.withJSONLines("One request per line.", schemaOf[wire.LogLine](api)),
-		h.authzResourceForLogs, h.streamLogs)
+	logs := get("logs", "/logs")
+	registerOperation(api, logs.withJSONLines("One request per line.", schemaOf[wire.LogLine](api)), h.authzResourceForLogs, h.streamLogs)
 
-	registerOperation(api, get("list-requests", "/requests",
-		"List requests across tenants, newest first, without users, costs and content"),
-		authzResourceForRequestList, h.listRequests)
-	follow := get("follow-requests", "/requests/follow", "Stream recent requests across tenants, oldest first, and then new ones")
+	registerOperation(api, get("list-requests", "/requests"), authzResourceForRequestList, h.listRequests)
+	follow := get("follow-requests", "/requests/follow")
 	registerOperation(api, follow.withJSONLines("One request per line.", schemaOf[wire.RequestLine](api)),
 		authzResourceForRequestList, h.followRequests)
 
-	registerOperation(api, get("latency", "/latency", "Show the median and 99th percentile latency of recent requests"),
-		h.authzResourceFuncForList("latency"), h.reportLatency)
+	registerOperation(api, get("latency", "/latency"), h.authzResourceFuncForList("latency"), h.reportLatency)
 }
 
 // logFilterParams returns the filters of query as parameters for a worker's query socket.

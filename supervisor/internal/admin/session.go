@@ -18,13 +18,9 @@ type sessionHandlers struct {
 }
 
 func (h *sessionHandlers) register(api *API) {
-	registerOperation(api, get("whoami", "/whoami", "Show the caller's identity, roles and permitted operations"),
-		authzResourceFuncForPlatform[noInput](""), whoami)
-	registerOperation(api, get("sign-in", "/sign-in", "List the identity providers; needs no token"),
-		authzResourceFuncForPlatform[noInput](""), h.listIdentityProviders)
-	registerOperation(api, post("console-link", "/console/links",
-		"Create a link that signs one browser in to this node's console as the caller"),
-		authzResourceFuncForPlatform[WriteInput]("console"), h.createConsoleLink)
+	registerOperation(api, get("whoami", "/whoami"), authzResourceFuncForPlatform[noInput](""), whoami)
+	registerOperation(api, get("sign-in", "/sign-in"), authzResourceFuncForPlatform[noInput](""), h.listIdentityProviders)
+	registerOperation(api, post("console-link", "/console/links"), authzResourceFuncForPlatform[WriteInput]("console"), h.createConsoleLink)
 }
 
 func whoami(ctx context.Context, _ *noInput) (*response[wire.Whoami], error) {

@@ -19,12 +19,9 @@ type gpuSliceHandlers struct {
 }
 
 func (h *gpuSliceHandlers) register(api *API) {
-	registerOperation(api, get("list-gpus", "/gpus", "List the hardware that the nodes offer to model servers, and its allocations"),
-		authzResourceFuncForPlatform[noInput]("GPUs"), h.listGPUs)
-	registerOperation(api, get("list-slices", "/slices", "Show the status of slice claims"),
-		h.authzResourceFuncForList("slices"), h.listSlices)
-	registerOperation(api, post("plan-slices", "/slices/plan",
-		"Report where claims would fit and which slices would have to move; changes nothing"),
+	registerOperation(api, get("list-gpus", "/gpus"), authzResourceFuncForPlatform[noInput]("GPUs"), h.listGPUs)
+	registerOperation(api, get("list-slices", "/slices"), h.authzResourceFuncForList("slices"), h.listSlices)
+	registerOperation(api, post("plan-slices", "/slices/plan"),
 		authzResourceFuncForPlatform[gpuPlacementPreviewInput]("plan of slices"), h.planSlices)
 }
 

@@ -21,16 +21,11 @@ type tenantHandlers struct {
 }
 
 func (h *tenantHandlers) register(api *API) {
-	registerOperation(api, get("list-tenants", "/tenants", "List tenants with their nodes and states"),
-		authzResourceFuncForPlatform[wire.TenantsQuery]("tenants"), h.listTenants)
-	registerOperation(api, post("suspend-tenant", "/tenants/{tenant}/suspend", "Reject all requests of a tenant and stop its worker"),
-		h.authzResourceFuncForSuspension(true), h.suspendTenant)
-	registerOperation(api, post("resume-tenant", "/tenants/{tenant}/resume", "Serve a suspended tenant again"),
-		h.authzResourceFuncForSuspension(false), h.resumeTenant)
-	registerOperation(api, post("renew-log", "/tenants/{tenant}/renew", "Discard a tenant's lost or damaged journal and start a new one"),
-		h.authzResourceForResetLog, h.resetRequestLog)
-	registerOperation(api, get("show-worker", "/tenants/{tenant}/worker", "Show the status of a tenant's worker without starting it"),
-		h.authzResourceForTenantRead, h.showWorker)
+	registerOperation(api, get("list-tenants", "/tenants"), authzResourceFuncForPlatform[wire.TenantsQuery]("tenants"), h.listTenants)
+	registerOperation(api, post("suspend-tenant", "/tenants/{tenant}/suspend"), h.authzResourceFuncForSuspension(true), h.suspendTenant)
+	registerOperation(api, post("resume-tenant", "/tenants/{tenant}/resume"), h.authzResourceFuncForSuspension(false), h.resumeTenant)
+	registerOperation(api, post("renew-log", "/tenants/{tenant}/renew"), h.authzResourceForResetLog, h.resetRequestLog)
+	registerOperation(api, get("show-worker", "/tenants/{tenant}/worker"), h.authzResourceForTenantRead, h.showWorker)
 }
 
 func (h *tenantHandlers) listTenants(ctx context.Context, query *wire.TenantsQuery) (*response[wire.Tenants], error) {

@@ -33,18 +33,13 @@ type usageHandlers struct {
 }
 
 func (h *usageHandlers) register(api *API) {
-	registerOperation(api, get("usage-report", "/usage", "Sum usage and cost, grouped by the given dimensions"),
-		authzResourceForUsageReport, h.reportUsage)
-	registerOperation(api, get("usage-explain", "/usage/explain",
-		"Explain the cost difference to the previous period, largest cause first"),
-		authzResourceForCostExplanation, h.explainCostChange)
-	registerOperation(api, get("limits", "/limits", "List the limits that apply to a tenant's requests, closest to exhaustion first"),
-		h.authzResourceForLimits, h.listLimits)
-	registerOperation(api, get("overview", "/overview", "Compare today's spending with yesterday's and with the budgets"),
-		h.authzResourceFuncForList("usage"), h.getOverview)
+	registerOperation(api, get("usage-report", "/usage"), authzResourceForUsageReport, h.reportUsage)
+	registerOperation(api, get("usage-explain", "/usage/explain"), authzResourceForCostExplanation, h.explainCostChange)
+	registerOperation(api, get("limits", "/limits"), h.authzResourceForLimits, h.listLimits)
+	registerOperation(api, get("overview", "/overview"), h.authzResourceFuncForList("usage"), h.getOverview)
 
 	// Activity is streamed because polling would add an audit event for every poll and tenant.
-	activity := get("watch-activity", "/activity", "Stream request rates, usage and limits of the busiest tenants")
+	activity := get("watch-activity", "/activity")
 	registerOperation(api, activity.withJSONLines("One frame per line.", schemaOf[wire.Activity](api)),
 		h.authzResourceForActivity, h.watchActivity)
 }

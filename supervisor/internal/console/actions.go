@@ -2,10 +2,13 @@ package console
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
@@ -36,6 +39,7 @@ var formActions = []formAction{
 	{Name: "set-limits", Title: "Change limits", Parent: "tenant", buildObjects: tenantWithNewLimits},
 	{Name: "edit-policy", Title: "Apply a policy", Parent: "policies", buildObjects: parseManifestField},
 	{Name: "edit-route", Title: "Apply providers and routes", Parent: "routes", buildObjects: parseManifestField},
+	{Name: "add-provider", Title: "Add a provider", Parent: "routes", run: addProvider},
 	{Name: "suspend-tenant", Title: "Suspend the tenant", Parent: "tenant", ConfirmField: "tenant", run: suspendTenant},
 	{Name: "resume-tenant", Title: "Resume the tenant", Parent: "tenant", run: resumeTenant},
 	{Name: "ack-alert", Title: "Acknowledge the alert", Parent: "overview", run: ackAlert},
@@ -115,7 +119,7 @@ func (a formAction) execute(p *pageContext) error {
 }
 
 func notConfirmedError(name string) error {
-	return userError(http.StatusUnprocessableEntity, "Nothing was done: type %s to confirm.", name)
+	return userError(http.StatusUnprocessableEntity, "Nothing was changed: type %s to confirm.", name)
 }
 
 // previewOrApplyChanges applies the form's manifests if the form carries the hash of the previewed changes and the
@@ -151,9 +155,32 @@ func (a formAction) previewOrApplyChanges(p *pageContext) error {
 
 // changePreviewData is the data of the template "plan", which previews the changes of a form and asks for confirmation.
 type changePreviewData struct {
-	Plan         any        // a wire.Applied as decoded JSON
+	Plan         any // a wire.Applied as decoded JSON
+	Created      []createdObject
 	ConfirmName  string     // the text that the user must type to confirm
 	HiddenFields url.Values // the submitted form's fields, plus the hash of the previewed changes
+}
+
+// createdObject is an object that a plan creates.
+type createdObject struct {
+	Name string // the kind and the name
+	Spec string // in YAML
+}
+
+// describeCreatedObjects returns those of objects that plan creates, so that the user can review their settings.
+func describeCreatedObjects(plan manifest.Plan, objects []manifest.Object) ([]createdObject, error) {
+	var created []createdObject
+	for _, object := range objects {
+		if !slices.Contains(plan.Created, object.Ref) {
+			continue
+		}
+		spec, err := documents.Marshal(object.Spec)
+		if err != nil {
+			return nil, fmt.Errorf("describe %s: %w", object.Ref, err)
+		}
+		created = append(created, createdObject{Name: object.Ref.String(), Spec: string(spec)})
+	}
+	return created, nil
 }
 
 // renderChangePreview shows the plan for objects with a form that confirms it. rejection, if not nil, is the reason why
@@ -165,10 +192,15 @@ func renderChangePreview(p *pageContext, objects []manifest.Object, rejection er
 		return err
 	}
 
+	created, err := describeCreatedObjects(plan.Plan, objects)
+	if err != nil {
+		return err
+	}
+
 	p.form.Del("confirm")
 	p.form.Del("idempotency_key")
 	p.form.Set("plan_digest", plan.PlanDigest)
-	p.Result = changePreviewData{Plan: decoded, ConfirmName: objects[0].Name, HiddenFields: p.form}
+	p.Result = changePreviewData{Plan: decoded, Created: created, ConfirmName: objects[0].Name, HiddenFields: p.form}
 
 	status := http.StatusOK
 	if rejection != nil {

@@ -215,7 +215,7 @@ func (p *pageContext) tenantObject() (manifest.Object, error) {
 			return object, nil
 		}
 	}
-	return manifest.Object{}, userError(http.StatusNotFound, "There is no such tenant.")
+	return manifest.Object{}, userError(http.StatusNotFound, "Tenant %q was not found.", p.Tenant)
 }
 
 // objectsOwnedBy returns the objects of tenant, or those of the platform if tenant is empty.

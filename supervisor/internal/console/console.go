@@ -101,7 +101,7 @@ type pageHandler func(*pageContext) error
 // registerPages registers all pages directly under /console/, so that every link can be relative.
 func (c *Console) registerPages() {
 	c.handlePublic(http.MethodGet, "{$}", func(p *pageContext) error { return p.redirect("overview") })
-	c.handlePublic(http.MethodGet, "{other}", func(*pageContext) error { return userError(http.StatusNotFound, "There is no such page.") })
+	c.handlePublic(http.MethodGet, "{other}", func(*pageContext) error { return userError(http.StatusNotFound, "Page not found.") })
 	c.handlePublic(http.MethodGet, "sign-in", func(p *pageContext) error { return p.renderSignIn(http.StatusOK, "") })
 	c.handlePublic(http.MethodPost, "sign-in", (*pageContext).redeemSignInLink)
 	c.handlePublic(http.MethodGet, "sso", (*pageContext).beginSSO)

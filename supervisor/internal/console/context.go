@@ -77,7 +77,7 @@ func (p *pageContext) selectTenant() error {
 	p.Tenant = p.Param("tenant")
 	if p.Tenant != "" && !bulkhead.ValidName(p.Tenant) {
 		p.Tenant = ""
-		return userError(http.StatusNotFound, "That is not the name of a tenant.")
+		return userError(http.StatusNotFound, "The tenant was not found, because its name is not valid.")
 	}
 	if p.Tenant == "" && len(p.Me.Platform) == 0 && len(p.Me.Tenants) > 0 {
 		p.Tenant = string(p.Me.Tenants[0].Tenant)

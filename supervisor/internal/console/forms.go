@@ -100,14 +100,14 @@ func runLaunchCheck(p *pageContext) (any, error) {
 func newTenantObjects(p *pageContext) ([]manifest.Object, error) {
 	name := p.Param("name")
 	if !bulkhead.ValidName(name) {
-		return nil, userError(http.StatusUnprocessableEntity, "The name must have 1 to 63 lowercase letters, digits and inner hyphens.")
+		return nil, userError(http.StatusUnprocessableEntity, "%.80q is not a valid tenant name; %s.", name, manifest.NameHint)
 	}
 	existing, err := p.client().ListObjects(p.ctx(), wire.ObjectsQuery{Kind: string(manifest.KindTenant), Name: name})
 	if err != nil {
 		return nil, err
 	}
 	if len(existing.Objects) > 0 {
-		return nil, userError(http.StatusConflict, "A tenant with this name already exists.")
+		return nil, userError(http.StatusConflict, "Tenant %q already exists. Choose another name.", name)
 	}
 	limits, err := parseLimits(p)
 	if err != nil {
@@ -166,7 +166,7 @@ func parseManifestField(p *pageContext) ([]manifest.Object, error) {
 	for _, object := range objects {
 		if holder, ok := object.Spec.(manifest.CredentialHolder); ok && holder.Secret() != nil {
 			return nil, userError(http.StatusUnprocessableEntity,
-				"%s: set credentials with bulkhead apply, which seals them on your own machine.", object.Ref)
+				"%s: set credentials with “Add a provider” or bulkhead apply, not in this form.", object.Ref)
 		}
 	}
 	return objects, nil

@@ -125,7 +125,7 @@ func (p *pageContext) streamLiveRequests() error {
 	open := p.session.liveStreamCount.Add(1)
 	defer p.session.liveStreamCount.Add(-1)
 	if open > maxLiveStreamsPerSession {
-		return userError(http.StatusTooManyRequests, "This session has too many live views.")
+		return userError(http.StatusTooManyRequests, "A session can have at most %d live views. Close one.", maxLiveStreamsPerSession)
 	}
 
 	ctx, cancel := context.WithCancel(p.ctx())

@@ -153,7 +153,7 @@ func (p *pageContext) callbackURL() string {
 func (p *pageContext) beginSSO() error {
 	provider := p.console.findProvider(p.Param("issuer"))
 	if provider == nil {
-		return p.renderSignIn(http.StatusNotFound, "There is no such identity provider.")
+		return p.renderSignIn(http.StatusNotFound, "The identity provider is not configured on this node.")
 	}
 
 	ctx, cancel := context.WithTimeout(p.ctx(), identityProviderTimeout)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -22,7 +23,7 @@ import (
 const TokenSubject = "token"
 
 // tokenRequiredMessage is the detail of every 401 response.
-const tokenRequiredMessage = "a valid token is required: send it as Authorization: Bearer TOKEN"
+const tokenRequiredMessage = "a valid token is required: send the admin token or an SSO token as Authorization: Bearer TOKEN"
 
 // Caller is the sender of one request. Only that request's goroutine may use it.
 type Caller struct {
@@ -32,6 +33,8 @@ type Caller struct {
 	Reason string
 	// BearerToken is the credential of the request. It must never be logged or recorded.
 	BearerToken string
+	// HasSecureConnection is true if the request was encrypted on the network, or came from this machine.
+	HasSecureConnection bool
 
 	guard      *Guard
 	accessRule access.Rule // which roles may perform the requested operation
@@ -97,7 +100,7 @@ func (c *Caller) CheckRole(tenants []bulkhead.TenantID) error {
 
 // denialMessage explains that the caller's roles do not allow the operation, and which roles do.
 func (c *Caller) denialMessage() string {
-	message := "permission denied: " + c.accessRule.Action + " requires one of: " + c.accessRule.AllowedRoles()
+	message := "permission denied: " + c.accessRule.Action + " requires one of the roles " + c.accessRule.AllowedRoles()
 	if c.Principal.GroupsOmitted {
 		message += "; " + access.GroupsOmittedHint
 	}
@@ -132,6 +135,8 @@ func (g *Guard) Authenticate(w http.ResponseWriter, r *http.Request, pattern str
 		address:     peerAddress(r),
 		requestID:   bulkhead.NewRequestID(time.Now()),
 		forceAudit:  r.Header.Get(wire.HeaderRecord) == "true",
+
+		HasSecureConnection: g.isSecureConnection(r),
 	}
 
 	if !g.publicPatterns[pattern] {
@@ -139,7 +144,7 @@ func (g *Guard) Authenticate(w http.ResponseWriter, r *http.Request, pattern str
 		if err != nil {
 			g.node.Log.Warn("identify the caller", zap.Error(err))
 			w.Header().Set("Retry-After", "5")
-			problem.Write(w, http.StatusServiceUnavailable, "the token cannot be verified at the moment; try again")
+			problem.Write(w, http.StatusServiceUnavailable, "the token cannot be verified because the identity provider is unavailable; try again")
 			return nil, false
 		}
 		if !principal.IsAuthenticated() {
@@ -209,6 +214,23 @@ func peerAddress(r *http.Request) netip.Addr {
 		return netip.Addr{}
 	}
 	return addrPort.Addr().Unmap()
+}
+
+// isSecureConnection reports whether r used TLS or the loopback interface, to this node or to a trusted proxy that
+// terminates TLS. Any peer is believed if it reports that the client's own connection was not encrypted.
+func (g *Guard) isSecureConnection(r *http.Request) bool {
+	isForwardedHTTPS := false
+	for protocol := range strings.FieldsFuncSeq(r.Header.Get("X-Forwarded-Proto"), func(c rune) bool { return c == ',' || c == ' ' }) {
+		if !strings.EqualFold(protocol, "https") {
+			return false
+		}
+		isForwardedHTTPS = true
+	}
+
+	peer := peerAddress(r)
+	isTrustedProxy := slices.ContainsFunc(g.cfg.TrustedProxies, func(network netip.Prefix) bool { return network.Contains(peer) })
+	isEncryptedByProxy := isTrustedProxy && isForwardedHTTPS
+	return r.TLS != nil || peer.IsLoopback() || isEncryptedByProxy
 }
 
 // isValidAuditReason reports whether reason is a single line that fits into an audit event.

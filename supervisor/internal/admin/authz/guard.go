@@ -51,6 +51,8 @@ type Config struct {
 	// Metrics, if not nil, registers the Guard's counter of writes whose outcome could not be recorded in the audit
 	// log.
 	Metrics prometheus.Registerer
+	// TrustedProxies lists the load balancers that may report in X-Forwarded-Proto that a client used HTTPS.
+	TrustedProxies []netip.Prefix
 }
 
 // Node gives a Guard access to the node on which it runs. All fields are required.

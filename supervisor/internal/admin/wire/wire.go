@@ -5,7 +5,8 @@
 // # Secrets
 //
 // KeyCreated, Unwrap and Unwrapped contain an API key or the token of a link to one. Each is sent
-// only once. Provider credentials are sealed to the cluster's public key and never returned.
+// only once. Provider credentials are sealed to the cluster's public key, by the client or on arrival, and never
+// returned.
 //
 // # Plan digests
 //
@@ -34,8 +35,8 @@ const (
 
 // Apply creates, updates or deletes objects of the desired state atomically.
 type Apply struct {
-	Objects             []manifest.Object `json:"objects" doc:"The desired objects. Credentials must be sealed."`
-	Prune               bool              `json:"prune,omitempty" doc:"Delete all existing objects that are not listed, except plugins."`
+	Objects             []manifest.Object `json:"objects" doc:"The manifests to apply."`
+	Prune               bool              `json:"prune,omitempty" doc:"Delete all existing objects that are not listed, except plugins and weights. For a tenant owner, only objects of the tenants in the request are deleted."`
 	DryRun              bool              `json:"dry_run,omitempty" doc:"Only return the plan."`
 	DryRunIfDestructive bool              `json:"dry_run_if_destructive,omitempty" doc:"Only return the plan if it would delete objects or expire keys."`
 	PlanDigest          string            `json:"plan_digest,omitempty" maxLength:"64" doc:"Apply only if the plan is still that of the dry run that returned this digest."`

@@ -35,7 +35,7 @@ const permissionsMarkdownHeader = `# Permissions
 This page is generated from the rule table in this package, which the admin API enforces. A test keeps the two equal.
 
 - ~yes~: allowed in every tenant for a platform role, and in the user's own tenant for a tenant role.
-- ~test~: allowed in the environments test and sandbox.
+- ~test~: allowed in environments of the classes test and sandbox.
 - ~own~: allowed for the user's own keys.
 - ~grant~: allowed with an active grant from the tenant's owner and a reason.
 - ~public~: allowed without authentication.

@@ -125,18 +125,42 @@ func (r Rule) VisibleTenants(p Principal) (tenants []bulkhead.TenantID, all bool
 	return tenants, false
 }
 
-// AllowedRoles lists the roles that the rule allows, for error messages.
+// AllowedRoles lists the roles that the rule allows with their conditions, for error messages and documentation.
 func (r Rule) AllowedRoles() string {
+	switch {
+	case r.Public:
+		return "none, and no token"
+	case r.AnyAuthenticated:
+		return "none"
+	}
+
 	var names []string
-	for _, role := range slices.Concat(r.Platform, r.Tenant, r.NonProd, r.Own) {
-		if !slices.Contains(names, string(role)) {
-			names = append(names, string(role))
+	for _, role := range []Role{PlatformAdmin, Owner, PowerUser, User, Auditor} {
+		if r.allowsAnyResource(role) || slices.Contains(r.Platform, role) {
+			names = append(names, string(role)+r.condition(role))
 		}
 	}
 	if r.Grantable {
 		names = append(names, "or a grant from the owner (bulkhead grant create)")
 	}
 	return strings.Join(names, ", ")
+}
+
+// condition returns the restriction under which the rule allows role, in parentheses after a space, or "".
+func (r Rule) condition(role Role) string {
+	isNonProd := slices.Contains(r.NonProd, role)
+	isOwn := slices.Contains(r.Own, role)
+	switch {
+	case role == Auditor && !slices.Contains(r.Tenant, role):
+		return " (of the platform)"
+	case isNonProd && isOwn:
+		return " (outside production, and own keys)"
+	case isNonProd:
+		return " (outside production)"
+	case isOwn:
+		return " (own keys)"
+	}
+	return ""
 }
 
 // platformRole returns the role that allows p to call the operation in every tenant, or "" if there is none.

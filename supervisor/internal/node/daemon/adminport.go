@@ -103,6 +103,7 @@ func (n *Node) newAdminAPI() (http.Handler, error) {
 			Users:             n.adminAuthenticator(),
 			Recorder:          n.audit.recorder,
 			OnAuthFailure:     n.authFailureCounter("admin"),
+			TrustedProxies:    n.cfg.Balancer.Addresses,
 			Metrics:           n.metrics,
 		},
 		Sessions: admin.SessionConfig{
