@@ -36,6 +36,20 @@ type Model struct {
 	Prices []manifest.Price `json:"prices,omitempty"`
 }
 
+// targetFeatures pairs a model's capabilities with their names in manifest.Target.Unsupported. It is read-only.
+var targetFeatures = [...]struct{ capability, feature string }{{"tools", "tools"}, {"images", "vision"}}
+
+// CapabilitiesAt returns the model's capabilities without those that the route target t declares unsupported.
+func (m Model) CapabilitiesAt(t manifest.Target) []string {
+	capabilities := slices.Clone(m.Capabilities)
+	for _, names := range targetFeatures {
+		if slices.Contains(t.Unsupported, names.feature) {
+			capabilities = slices.DeleteFunc(capabilities, func(capability string) bool { return capability == names.capability })
+		}
+	}
+	return capabilities
+}
+
 //go:embed catalog/*.json
 var catalogFiles embed.FS
 
@@ -142,7 +156,7 @@ func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target 
 	if m.MaxOutput < defaultMaxOutputTokens {
 		t.MaxOutput = cmp.Or(t.MaxOutput, m.MaxOutput)
 	}
-	for _, names := range []struct{ capability, feature string }{{"tools", "tools"}, {"images", "vision"}} {
+	for _, names := range targetFeatures {
 		isKnownToLack := len(m.Capabilities) > 0 && !slices.Contains(m.Capabilities, names.capability)
 		if isKnownToLack && !slices.Contains(t.Unsupported, names.feature) {
 			t.Unsupported = append(slices.Clip(t.Unsupported), names.feature)

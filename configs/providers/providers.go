@@ -43,6 +43,8 @@ type Preset struct {
 	// Deployments is set if a model exists only after the customer has deployed it. Other providers that offer a model
 	// of the same name then take precedence.
 	Deployments bool `json:"deployments,omitempty"`
+	// CatalogDate is the date of Models. It is empty if the catalog has none for the preset.
+	CatalogDate string `json:"catalog_date,omitempty"`
 	// Models are the preset's models in the catalog, sorted by name.
 	Models []Model `json:"models,omitempty"`
 }
@@ -94,6 +96,9 @@ func Presets() []Preset {
 	presets := slices.SortedFunc(maps.Values(presetsByName()), func(a, b Preset) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range presets {
 		presets[i].Models = KnownModels(presets[i].Name)
+		if len(presets[i].Models) > 0 {
+			presets[i].CatalogDate = CatalogDate()
+		}
 	}
 	return presets
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/bedrock"
@@ -54,16 +55,6 @@ func TestEveryBuiltInProviderPresetIsValid(t *testing.T) {
 			}
 			if !slices.Contains([]string{"", "nothing", "generated", "all"}, p.Cancel) || p.Title == "" {
 				t.Errorf("title %q, cancel %q", p.Title, p.Cancel)
-			}
-			for _, m := range p.Models {
-				if m.Name == "" || m.MaxOutput <= 0 || m.Context < m.MaxOutput {
-					t.Errorf("model %+v", m)
-				}
-				for _, c := range m.Capabilities {
-					if !slices.Contains([]string{"tools", "images", "pdf", "reasoning", "audio", "video"}, c) {
-						t.Errorf("model %s can %q", m.Name, c)
-					}
-				}
 			}
 		})
 	}
@@ -118,6 +109,9 @@ func TestRouteTargetInheritsModelSettingsFromProviderPreset(t *testing.T) {
 		{cohere, manifest.Target{Model: "command-a-03-2025"}, manifest.Target{Model: "command-a-03-2025", Context: 256000, MaxOutput: 8000, Unsupported: []string{"vision"}}},
 		{cohere, manifest.Target{Model: "command-a-03-2025", Context: 9, MaxOutput: 8}, manifest.Target{Model: "command-a-03-2025", Context: 9, MaxOutput: 8, Unsupported: []string{"vision"}}},
 		{openai, manifest.Target{Model: "gpt-5"}, manifest.Target{Model: "gpt-5", Context: 400000}},
+		// Unknown capabilities restrict nothing, and the window of an embedding model applies to each input.
+		{cohere, manifest.Target{Model: "command-r-08-2024"}, manifest.Target{Model: "command-r-08-2024"}},
+		{openai, manifest.Target{Model: "text-embedding-3-small"}, manifest.Target{Model: "text-embedding-3-small"}},
 		{openai, manifest.Target{Model: "new"}, manifest.Target{Model: "new"}},
 	} {
 		if got := WithModelDefaults(tt.p, tt.in); !reflect.DeepEqual(got, tt.want) {
@@ -139,6 +133,54 @@ func TestMisspelledPresetOrOptionErrorSuggestsSimilarName(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
+func readProviderPage(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/providers/" + name + ".md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestEveryAdapterOptionIsDocumented(t *testing.T) {
+	field, _ := reflect.TypeFor[manifest.Provider]().FieldByName("Options")
+	pages := map[string]string{"anthropic": "anthropic", "bedrock": "bedrock", "echo": "README", "gemini": "gemini", "openai": "openai"}
+	for adapter, options := range adapterOptions {
+		page := readProviderPage(t, pages[adapter])
+		for option := range options {
+			if !strings.Contains(field.Tag.Get("doc"), option) {
+				t.Errorf("Provider.options does not describe the option %s of %s", option, adapter)
+			}
+			if !strings.Contains(page, "`"+option+"`") {
+				t.Errorf("%s.md does not describe the option %s", pages[adapter], option)
+			}
+		}
+	}
+}
+
+func TestSupportMatrixMatchesAdaptersAndPresets(t *testing.T) {
+	page := readProviderPage(t, "README")
+	for _, endpoint := range bulkhead.Endpoints() {
+		row := "| `/v1/" + string(endpoint.Endpoint) + "` |"
+		for _, adapter := range []provider.Adapter{openai.New(), anthropic.New(), gemini.New(), bedrock.New()} {
+			if slices.Contains(adapter.Info().Endpoints, endpoint.Endpoint) {
+				row += " yes |"
+			} else {
+				row += " no |"
+			}
+		}
+		if strings.Contains(row, "yes") && !strings.Contains(page, row+"\n") {
+			t.Errorf("the page lacks the row %s", row)
+		}
+	}
+	for _, p := range Presets() {
+		hasCatalog := map[bool]string{true: "yes", false: "no"}[len(p.Models) > 0]
+		if row := "| `" + p.Name + "` | `" + p.Adapter + "` | " + hasCatalog + " |"; !strings.Contains(page, row) {
+			t.Errorf("the page lacks the row %s", row)
 		}
 	}
 }

@@ -18,7 +18,7 @@ const chat = (context, max_output, ...capabilities) => ({ context, max_output, c
 
 const claude = chat(1000000, 128000, "tools", "images", "pdf", "reasoning");
 const gemini = chat(1048576, 65536, "tools", "images", "pdf", "reasoning", "audio", "video");
-const geminiModels = { "gemini-3.8-flash": gemini, "gemini-2.5-pro": gemini, "gemini-embedding-001": embedding };
+const geminiModels = { "gemini-3.8-flash": gemini, "gemini-2.5-pro": gemini };
 const openAIEmbeddings = { "text-embedding-3-large": embedding, "text-embedding-3-small": embedding, "text-embedding-ada-002": embedding };
 
 export const presets = {
@@ -48,7 +48,12 @@ export const presets = {
   },
   deepseek: { piAI: "deepseek", genaiPrices: "deepseek", models: { "deepseek-v4-pro": chat(1000000, 384000, "tools", "reasoning") } },
   fireworks: { piAI: "fireworks", genaiPrices: "fireworks" },
-  gemini: { piAI: "google", genaiPrices: "google", exclude: /^deep-research/, models: geminiModels },
+  gemini: {
+    piAI: "google",
+    genaiPrices: "google",
+    exclude: /^deep-research/,
+    models: { ...geminiModels, "gemini-embedding-001": embedding },
+  },
   groq: {
     piAI: "groq",
     genaiPrices: "groq",

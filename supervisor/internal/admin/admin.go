@@ -98,6 +98,7 @@ func (a *API) registerHandlers(cfg *Config, common *handlerBase) {
 		},
 		&pluginHandlers{handlerBase: common, store: cfg.Uploads.Plugins, checkPlugin: cfg.Uploads.CheckPlugin},
 		&gpuSliceHandlers{handlerBase: common, membership: membership},
+		&availableModelHandlers{handlerBase: common},
 		&modelHandlers{handlerBase: common, models: cfg.Workloads.Models, weightStore: cfg.Uploads.Weights},
 	}
 	for _, group := range groups {

@@ -142,6 +142,7 @@ var permissionMatrix = []permissionTestCase{
 	{"ADDADDDHH", "logs", auditedRead, acmeAuditLog, 200, "GET", "/logs?tenant=acme&env=prod", ""},
 	{"ADDAADDHH", "logs", auditedRead, acmeAuditLog, 200, "GET", "/logs?tenant=acme&env=test", ""},
 	{"FDDFDDDHH", "get-receipt", auditedRead, acmeAuditLog, 404, "GET", "/receipts/acme/req_1", ""},
+	{"AAAAAAAHH", "list-available-models", auditedRead, acmeAuditLog, 200, "GET", "/available-models?tenant=acme", ""},
 	{"AAAAAAAHH", "list-models", auditedRead, acmeAuditLog, 200, "GET", "/models?tenant=acme", ""},
 	{"ADDAADDHH", "model-output", auditedRead, acmeAuditLog, 200, "GET", "/models/tiny/output?tenant=acme", ""},
 	{"ADDADDDHH", "create-grant", auditedWrite, acmeAuditLog, 201,

@@ -22,6 +22,7 @@ func (a *app) helpSections() []helpSection {
 		),
 		section("Providers and models",
 			a.providerCommand(),
+			a.modelsCommand(),
 			a.pricesCommand(),
 			a.gpuCommand(),
 			a.weightsCommand(),

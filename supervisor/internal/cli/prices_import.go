@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -19,73 +18,143 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// importedPriceBookName is not the default price book's name, so that applying an import removes no other price.
+const importedPriceBookName = "litellm"
+
 func (a *app) pricesImportCommand() *cobra.Command {
-	var providers map[string]string
-	var ignored, models []string
+	var selection priceListSelection
 	c := &cobra.Command{
 		Use: "litellm FILE", Short: "Convert LiteLLM's model_prices_and_context_window.json to a price book, without applying it",
-		Long: "Convert LiteLLM's model_prices_and_context_window.json to a price book. Nothing is applied.\n\n" +
-			"A model with an unknown field that might be a price is skipped and reported with its line number, so that it stays\n" +
-			"unpriced. Use --ignore for such a field if you do not use the feature that it prices.",
+		Long: "Convert LiteLLM's model_prices_and_context_window.json to a price book named litellm. Nothing is applied.\n\n" +
+			"A surcharge that a price book cannot express is skipped with a warning, and the model keeps its other prices.\n" +
+			"A model without a supported input and output price is skipped with a warning, so that it does not count as free.",
 		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(providers) == 0 {
-				return usageErrorf("%s: --provider is required", cmd.CommandPath())
+			if err := requireFlags(cmd, "provider"); err != nil {
+				return err
 			}
-			raw, err := os.ReadFile(args[0])
+			list, err := readPriceList(args[0])
 			if err != nil {
-				return fmt.Errorf("read price list: %w", err)
+				return err
 			}
-			var list map[string]map[string]any
-			if err := json.Unmarshal(raw, &list); err != nil {
-				return fmt.Errorf("read %s: %w", args[0], err)
+			if err := list.checkProviders(selection.providers); err != nil {
+				return err
 			}
-			book, modelCounts := &manifest.PriceBook{Currency: "USD"}, map[string]int{}
-			for _, key := range slices.Sorted(maps.Keys(list)) {
-				from, _ := list[key]["litellm_provider"].(string)
-				modelCounts[from]++
-				name := strings.TrimPrefix(key, from+"/")
-				wanted := len(models) == 0 || slices.ContainsFunc(models, func(m string) bool { return manifest.MatchesModel(m, name) })
-				if providers[from] == "" || !wanted || !bulkhead.ValidUpstreamModel(name) {
-					continue
-				}
-				prices, err := litellm.Prices(providers[from], name, list[key],
-					func(field string) bool { return slices.Contains(ignored, field) })
-				if unknown, ok := errors.AsType[*litellm.UnknownPriceError](err); ok {
-					a.exitStatus = ExitFailure
-					fmt.Fprintf(a.streams.Err, "%s:%d: skipped %s: %s\n",
-						args[0], lineNumberOfModelField(raw, key, unknown.Field), output.Printable(name), output.Printable(err.Error()))
-				} else if err != nil {
-					return err
-				}
-				book.Prices = append(book.Prices, prices...)
+
+			prices, warnings := list.convert(selection)
+			for _, warning := range warnings {
+				fmt.Fprintln(a.streams.Err, output.Printable(warning))
 			}
-			for from := range providers {
-				if modelCounts[from] == 0 {
-					names := slices.SortedFunc(maps.Keys(modelCounts),
-						func(a, b string) int { return cmp.Or(modelCounts[b]-modelCounts[a], strings.Compare(a, b)) })
-					return fmt.Errorf("%s has no models of provider %s; its providers include %s", args[0],
-						from, output.Printable(strings.Join(names[:min(len(names), 12)], ", ")))
-				}
+			if len(prices) == 0 {
+				return fmt.Errorf("%s has no usable prices for the selected models", list.path)
 			}
-			if book.Prices == nil {
-				return fmt.Errorf("%s has no usable prices for the selected models", args[0])
-			}
-			return documents.Write(a.streams.Out,
-				[]manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultPriceBook}, Spec: book}})
+			return documents.Write(a.streams.Out, []manifest.Object{{
+				Ref:  manifest.Ref{Kind: manifest.KindPriceBook, Name: importedPriceBookName},
+				Spec: &manifest.PriceBook{Currency: "USD", Prices: prices},
+			}})
 		},
 	}
-	c.Flags().StringToStringVar(&providers, "provider", nil,
-		"maps a litellm_provider to a Provider name, such as openai=main; may be repeated (required)")
-	c.Flags().StringSliceVar(&ignored, "ignore", nil, "price field to ignore because you do not use that feature; may be repeated")
-	c.Flags().StringSliceVar(&models, "model", nil, "only this model, or a prefix such as gpt-5*; may be repeated")
+	c.Flags().StringToStringVar(&selection.providers, "provider", nil,
+		"map a litellm_provider to a Provider name, such as openai=main; may be repeated (required)")
+	c.Flags().StringSliceVar(&selection.models, "model", nil, "import only this model, or a prefix such as gpt-5*; may be repeated")
 	return newCommandGroup("import", "Create a price book from a published price list", c)
 }
 
-// lineNumberOfModelField returns the line number of a model's field in the JSON text raw. If the field does not occur after the
-// model's name, it returns the line of that name.
-func lineNumberOfModelField(raw []byte, model, field string) int {
-	at := max(0, bytes.Index(raw, []byte(`"`+model+`"`)))
-	at += max(0, bytes.Index(raw[at:], []byte(`"`+field+`"`)))
-	return 1 + bytes.Count(raw[:at], []byte("\n"))
+// priceListSelection says which entries of a price list to import.
+type priceListSelection struct {
+	providers map[string]string // Provider names by litellm_provider
+	models    []string          // names or patterns; empty selects all
+}
+
+// priceList is LiteLLM's published list of models.
+type priceList struct {
+	path    string
+	text    []byte
+	entries map[string]map[string]any // by model name, which may have the prefix "litellm_provider/"
+}
+
+func readPriceList(path string) (*priceList, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read price list: %w", err)
+	}
+	list := &priceList{path: path, text: text}
+	if err := json.Unmarshal(text, &list.entries); err != nil {
+		return nil, fmt.Errorf("read %s: %w", path, err)
+	}
+	return list, nil
+}
+
+// providerOf returns the litellm_provider of an entry.
+func (l *priceList) providerOf(key string) string {
+	name, _ := l.entries[key]["litellm_provider"].(string)
+	return name
+}
+
+// checkProviders returns an error if the list has no model for one of the keys of providers.
+func (l *priceList) checkProviders(providers map[string]string) error {
+	const maxSuggestions = 12
+	modelCounts := map[string]int{}
+	for key := range l.entries {
+		modelCounts[l.providerOf(key)]++
+	}
+
+	for _, wanted := range slices.Sorted(maps.Keys(providers)) {
+		if modelCounts[wanted] > 0 {
+			continue
+		}
+		largestFirst := func(a, b string) int { return cmp.Or(modelCounts[b]-modelCounts[a], strings.Compare(a, b)) }
+		names := slices.SortedFunc(maps.Keys(modelCounts), largestFirst)
+		return fmt.Errorf("%s has no models of provider %s; its providers include %s",
+			l.path, wanted, output.Printable(strings.Join(names[:min(len(names), maxSuggestions)], ", ")))
+	}
+	return nil
+}
+
+// convert returns the prices of the selected models, and a warning for each skipped model and each skipped field.
+func (l *priceList) convert(selection priceListSelection) (prices []manifest.Price, warnings []string) {
+	keysBySkippedField := map[string][]string{}
+	priced := map[[2]string]bool{} // by provider and model
+	for _, key := range slices.Sorted(maps.Keys(l.entries)) {
+		provider := selection.providers[l.providerOf(key)]
+		model := strings.TrimPrefix(key, l.providerOf(key)+"/")
+		matches := func(pattern string) bool { return manifest.MatchesModel(pattern, model) }
+		isSelected := len(selection.models) == 0 || slices.ContainsFunc(selection.models, matches)
+
+		// The list has some models twice, with and without the prefix.
+		if provider == "" || !isSelected || !bulkhead.ValidUpstreamModel(model) || priced[[2]string{provider, model}] {
+			continue
+		}
+		converted, skipped, err := litellm.Prices(provider, model, l.entries[key])
+		if err != nil {
+			warnings = append(warnings, fmt.Sprintf("%s: warning: skipped the model %s: %s", l.position(key, ""), model, err))
+			continue
+		}
+		prices = append(prices, converted...)
+		priced[[2]string{provider, model}] = len(converted) > 0
+		for _, field := range skipped {
+			keysBySkippedField[field] = append(keysBySkippedField[field], key)
+		}
+	}
+
+	for _, field := range slices.Sorted(maps.Keys(keysBySkippedField)) {
+		keys := keysBySkippedField[field]
+		models := keys[0]
+		if len(keys) > 1 {
+			models += fmt.Sprintf(" and %d more", len(keys)-1)
+		}
+		warnings = append(warnings, fmt.Sprintf("%s: warning: skipped the surcharge %s of %s; it will not be billed",
+			l.position(keys[0], field), field, models))
+	}
+	return prices, warnings
+}
+
+// position returns "FILE:LINE" for a field of an entry, or for the entry itself if the field is not found.
+func (l *priceList) position(key, field string) string {
+	at := max(0, bytes.Index(l.text, []byte(`"`+key+`"`)))
+	if field != "" {
+		name, _, _ := strings.Cut(field, ".")
+		at += max(0, bytes.Index(l.text[at:], []byte(`"`+name+`"`)))
+	}
+	return fmt.Sprintf("%s:%d", l.path, 1+bytes.Count(l.text[:at], []byte("\n")))
 }

@@ -108,23 +108,33 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	}
 }
 
-func TestPricesImportSkipsModelsWithUnknownPrices(t *testing.T) {
+func TestPricesImportSkipsUnknownSurchargesAndKeepsTheirModels(t *testing.T) {
 	t.Parallel()
 	s := &shell{t: t, env: map[string]string{}} // No server address is set, because the command must work offline.
 	list := s.tempFile("list.json", `{"sample_spec": {"litellm_provider": "one of many", "input_cost_per_token": 0},
 "gpt-5": {"litellm_provider": "openai", "input_cost_per_token": 1.25e-06, "output_cost_per_token": 1e-05},
 "gpt-6": {"litellm_provider": "openai",
   "input_cost_per_token": 1e-06, "output_cost_per_token": 1e-05,
-  "input_cost_per_dream": 1},
+  "regional_processing_uplift_multiplier_eu": 1.1},
+"dall-e-2": {"litellm_provider": "openai", "input_cost_per_pixel": 1.9e-08},
+"openai/gpt-5": {"litellm_provider": "openai", "input_cost_per_token": 1.25e-06, "output_cost_per_token": 1e-05},
 "azure/gpt-5": {"litellm_provider": "azure", "input_cost_per_token": 1}}`)
 	status, out, errs := s.run("prices", "import", "litellm", list, "--provider", "openai=main")
-	if status != cli.ExitFailure || !strings.Contains(errs, "list.json:5: skipped gpt-6: input_cost_per_dream is not understood") ||
-		strings.Count(out, "model:") != 1 || !strings.Contains(out, "provider: main") || !strings.Contains(out, `input: "1.25"`) {
+	if status != cli.ExitOK || strings.Count(out, "model:") != 2 {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
-	if out := s.mustRun("prices", "import", "litellm", list, "--provider", "openai=main", "--ignore", "input_cost_per_dream",
-		"--model", "gpt-6*"); strings.Count(out, "model:") != 1 || !strings.Contains(out, "gpt-6") {
-		t.Errorf("without dreams:\n%s", out)
+	for _, want := range []string{
+		"name: litellm", "provider: main", `input: "1.25"`, "model: gpt-6",
+		"list.json:5: warning: skipped the surcharge regional_processing_uplift_multiplier_eu of gpt-6",
+		"list.json:6: warning: skipped the model dall-e-2",
+	} {
+		if !strings.Contains(out+errs, want) {
+			t.Errorf("the output lacks %q:\n%s%s", want, out, errs)
+		}
+	}
+	out = s.mustRun("prices", "import", "litellm", list, "--provider", "openai=main", "--model", "gpt-5*")
+	if strings.Count(out, "model:") != 1 {
+		t.Errorf("with --model:\n%s", out)
 	}
 	s.mustFail(cli.ExitUsage, "provider", "prices", "import", "litellm", list)
 	s.mustFail(cli.ExitFailure, "list.json has no models of provider foo; its providers include openai, azure, one of many",

@@ -71,6 +71,12 @@ func (a templateAPI) Slices() (any, error) {
 	return asJSON(a.page.client().ListSlices(a.page.ctx(), a.page.Tenant))
 }
 
+// AvailableModels returns the models that the selected tenant can call, or the platform's if none is selected, as the
+// decoded JSON of a wire.AvailableModels.
+func (a templateAPI) AvailableModels() (any, error) {
+	return asJSON(a.page.client().ListAvailableModels(a.page.ctx(), a.page.Tenant))
+}
+
 // GPUs returns the nodes' GPUs and their allocations, as the decoded JSON of a wire.Hardware.
 func (a templateAPI) GPUs() (any, error) { return asJSON(a.page.client().ListGPUs(a.page.ctx())) }
 

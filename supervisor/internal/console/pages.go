@@ -28,6 +28,7 @@ var pages = []page{
 	{Name: "keys", Title: "API keys", Group: "Access", operationsThatShowNavLink: []string{"list-keys"}, needsTenant: true},
 	{Name: "users", Title: "Users and grants", Group: "Access", operationsThatShowNavLink: []string{"list-objects"}, needsTenant: true},
 	{Name: "policies", Title: "Policies", Group: "Access", operationsThatShowNavLink: []string{"list-objects"}},
+	{Name: "models", Title: "Models", Group: "Infrastructure", operationsThatShowNavLink: []string{"list-available-models"}},
 	{Name: "routes", Title: "Providers and routes", Group: "Infrastructure", operationsThatShowNavLink: []string{"list-objects"}},
 	{Name: "gpus", Title: "GPUs and models", Group: "Infrastructure", operationsThatShowNavLink: []string{"list-slices"}},
 	{Name: "cluster", Title: "Cluster", Group: "Infrastructure", operationsThatShowNavLink: []string{"cluster-status"}},

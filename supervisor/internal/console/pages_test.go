@@ -25,6 +25,7 @@ func TestEveryPageRendersOrIsDeniedAccordingToRole(t *testing.T) {
 		"keys":       "SSSSSSHH",
 		"users":      "SSSSSSHH",
 		"policies":   "SSSSSSHH",
+		"models":     "SSSSSSHH",
 		"routes":     "SSSSSSHH",
 		"gpus":       "SSSSSSHH",
 		"launch":     "SSSSSSHH",
@@ -37,7 +38,7 @@ func TestEveryPageRendersOrIsDeniedAccordingToRole(t *testing.T) {
 		"statements": "SSSDDSHH",
 		"statement":  "SSSDDSHH",
 	}
-	navigationLinkCounts := []int{12, 11, 11, 8, 7, 9, 11, 0}
+	navigationLinkCounts := []int{13, 12, 12, 9, 8, 10, 12, 0}
 	navigationLink := regexp.MustCompile(`<a href="([a-z]+)(?:\?tenant=\w+)?" >`)
 
 	f := newFixture(t).withSampleData()

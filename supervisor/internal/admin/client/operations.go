@@ -414,6 +414,11 @@ func (c *Client) ListModels(ctx context.Context, tenant string) (wire.HostedMode
 	return sendAndDecode[wire.HostedModels](ctx, c, get("models").withParam("tenant", tenant))
 }
 
+// ListAvailableModels returns the models that a tenant's clients can call, or the platform's if tenant is empty.
+func (c *Client) ListAvailableModels(ctx context.Context, tenant string) (wire.AvailableModels, error) {
+	return sendAndDecode[wire.AvailableModels](ctx, c, get("available-models").withParam("tenant", tenant))
+}
+
 // ModelOutput is like ListModels, but also returns the recent output of one model's servers.
 func (c *Client) ModelOutput(ctx context.Context, tenant, model string) (wire.HostedModels, error) {
 	return sendAndDecode[wire.HostedModels](ctx, c, get("models", model, "output").withParam("tenant", tenant))

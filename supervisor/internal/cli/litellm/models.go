@@ -13,6 +13,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/configs/providers"
 )
 
 // addDeployment converts an entry of LiteLLM's model_list to an upstream target, and adds it to the Bulkhead route
@@ -107,6 +108,7 @@ func (c *conversion) resolveParams(params map[string]any) map[string]any {
 func providerSpec(preset string, params map[string]any) (p manifest.Provider, problem string) {
 	region := cmp.Or(asString(params["vertex_location"]), asString(params["aws_region_name"]))
 	p = manifest.Provider{Preset: preset, BaseURL: strings.TrimRight(asString(params["api_base"]), "/")}
+	p.RoutesOnly = len(providers.KnownModels(preset)) > 0 // Clients keep exactly the models that they had in LiteLLM.
 	u, err := url.Parse(p.BaseURL)
 	switch {
 	case err != nil || (p.BaseURL != "" && u.Host == ""):
@@ -203,10 +205,10 @@ func (c *conversion) addParameters(name string, r *manifest.Route, params map[st
 func (c *conversion) addPrices(t manifest.Target, params, info map[string]any) {
 	all := maps.Clone(params)
 	maps.Copy(all, info)
-	prices, err := Prices(t.Provider, t.Model, all, func(field string) bool {
+	prices, skipped, err := Prices(t.Provider, t.Model, all)
+	for _, field := range skipped {
 		c.addNote(MissingPrefix+"model %s of %s: the price %s is not supported", t.Model, t.Provider, field)
-		return true
-	})
+	}
 	if err != nil {
 		c.addNote(MissingPrefix+"model %s of %s has no price: %s", t.Model, t.Provider, err)
 	} else if len(prices) > 0 {

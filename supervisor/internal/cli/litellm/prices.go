@@ -1,7 +1,7 @@
 package litellm
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/big"
@@ -10,8 +10,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+)
+
+const (
+	tokensPerPrice = 1_000_000         // the Per of converted prices
+	picosPerUnit   = 1_000_000_000_000 // the resolution of bulkhead.Money
 )
 
 // usageClassByPriceField maps LiteLLM's fields for the price of one token or unit to Bulkhead's usage classes.
@@ -34,128 +38,82 @@ var usageClassByPriceField = map[string]string{
 
 var (
 	// priceFieldPattern matches the names of fields that might affect the price.
-	priceFieldPattern = regexp.MustCompile("cost|pric|multiplier|provider_specific_entry")
+	priceFieldPattern = regexp.MustCompile("cost|pric|multiplier")
 	// priceFieldSuffixPattern splits a field name into its base name, prompt size threshold and service tier.
 	priceFieldSuffixPattern = regexp.MustCompile(`^(.+?)(?:_above_(\d+)k_tokens)?(?:_(batches|fast|flex|priority))?$`)
 )
 
-// UnknownPriceError reports a field that might be a price but cannot be interpreted. The model must then be
-// left unpriced, so that it is not undercharged.
-type UnknownPriceError struct{ Field, Reason string }
+// multiplierField holds factors by which a service tier raises all token prices, such as {"us": 1.1, "fast": 2}.
+const multiplierField = "provider_specific_entry"
 
-func (e *UnknownPriceError) Error() string { return e.Field + " " + e.Reason }
-
-// priceCondition selects the requests that a price applies to.
-type priceCondition struct {
-	serviceTier       string
-	abovePromptTokens int64 // threshold for the prompt size, in tokens
-}
-
-// priceTable holds the unit prices of one model, by condition and usage class.
-type priceTable map[priceCondition]map[string]*big.Rat
+// ErrNoUsablePrice means that a model has prices, but not the basic ones that a price book needs. The model must stay
+// unpriced, so that it does not count as free.
+var ErrNoUsablePrice = errors.New("no supported input and output price")
 
 // Prices converts LiteLLM's description of a model to prices. The description may come from its published
 // price list, a configuration file or a proxy's API. Prices returns nil if it has no prices at all, and
-// never treats a missing price as 0. A field that might be a price but cannot be interpreted causes an
-// *UnknownPriceError, unless the callback ignored returns true for the field.
-func Prices(provider, model string, described map[string]any, ignored func(field string) bool) ([]manifest.Price, error) {
-	s := priceTable{}
+// never treats a missing price as 0. Amounts are rounded up to whole pico-units (1e-12) per token or unit.
+//
+// skipped names the fields that might be a surcharge but that a price book cannot express. If the basic prices are
+// missing or invalid, the error wraps ErrNoUsablePrice.
+func Prices(provider, model string, described map[string]any) (prices []manifest.Price, skipped []string, err error) {
+	table := priceTable{}
 	for _, name := range slices.Sorted(maps.Keys(described)) {
-		v := described[name]
-		part := priceFieldSuffixPattern.FindStringSubmatch(name)
-		class := usageClassByPriceField[part[1]]
-		if sizes := asMap(v); name == "search_context_cost_per_query" &&
-			sizes["search_context_size_low"] == sizes["search_context_size_high"] {
-			class, v = "web_searches", sizes["search_context_size_medium"]
-		}
-		switch {
-		case v == nil || !priceFieldPattern.MatchString(name) || (class == "" && (asString(v) == "0" || ignored(name))):
+		value := described[name]
+		if value == nil || name == multiplierField || !priceFieldPattern.MatchString(name) {
 			continue
-		case class == "":
-			return nil, &UnknownPriceError{name, "is not understood"}
 		}
-		amount, ok := new(big.Rat).SetString(asString(v))
-		if !ok || amount.Sign() < 0 || !new(big.Rat).Mul(amount, big.NewRat(1e12, 1)).IsInt() {
-			return nil, &UnknownPriceError{name, fmt.Sprintf("is %.40v, which is not a whole number of pico-units (1e-12)", v)}
+		condition, class, value := parsePriceField(name, value)
+		if class == "" {
+			if isSet(value) {
+				skipped = append(skipped, name)
+			}
+			continue
 		}
-		t := priceCondition{serviceTier: strings.Replace(part[3], "batches", "batch", 1)}
-		thousands, _ := strconv.ParseInt(part[2], 10, 32) // The pattern matches only digits.
-		t.abovePromptTokens = thousands * 1000
-		if s[t] == nil {
-			s[t] = map[string]*big.Rat{}
+		amount, ok := parseAmount(value)
+		if !ok {
+			return nil, nil, fmt.Errorf("%w: %s is %.40v", ErrNoUsablePrice, name, value)
 		}
-		s[t][class] = amount
+		table.set(condition, class, amount)
 	}
-	if len(s) == 0 {
-		return nil, nil
+
+	if len(skipped) > 0 && table.isFree() {
+		return nil, nil, fmt.Errorf("%w: it is priced by %s", ErrNoUsablePrice, strings.Join(skipped, ", "))
 	}
-	return s.prices(provider, model)
+	if len(table) == 0 {
+		return nil, nil, nil
+	}
+	table.addImpliedZeros(asString(described["mode"]))
+	skipped = append(skipped, table.addMultipliedTiers(asMap(described[multiplierField]))...)
+	prices, err = table.prices(provider, model)
+	return prices, skipped, err
 }
 
-// lookup returns the unit price of a usage class, such as input tokens, for the service tier and prompt size in
-// t, or nil if there is none. lengths lists the prompt size thresholds in ascending order. LiteLLM omits prices
-// that a tier or a long prompt does not change. If it has a price for the tier and one for long prompts, but
-// none for both together, the higher of the two applies.
-func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big.Rat {
-	highest := s[t][class]
-	if highest != nil {
-		return highest
-	}
-	if i := slices.Index(lengths, t.abovePromptTokens); i > 0 {
-		highest = s.lookup(priceCondition{t.serviceTier, lengths[i-1]}, class, lengths)
-	}
-	if t.serviceTier != "" {
-		if usual := s.lookup(priceCondition{"", t.abovePromptTokens}, class, lengths); highest == nil ||
-			(usual != nil && usual.Cmp(highest) > 0) {
-			highest = usual
+// parsePriceField returns the condition, usage class and amount of a price field. class is empty for an unknown field.
+func parsePriceField(name string, value any) (condition priceCondition, class string, amount any) {
+	if sizes := asMap(value); name == "search_context_cost_per_query" && sizes != nil {
+		// A price book has one price for all search context sizes.
+		medium := asString(sizes["search_context_size_medium"])
+		if medium != "" && medium == asString(sizes["search_context_size_low"]) && medium == asString(sizes["search_context_size_high"]) {
+			return condition, "web_searches", medium
 		}
 	}
-	return highest
+
+	parts := priceFieldSuffixPattern.FindStringSubmatch(name)
+	if parts == nil {
+		return condition, "", value
+	}
+	thousands, _ := strconv.ParseInt(parts[2], 10, 32) // The pattern matches only digits.
+	condition = priceCondition{serviceTier: strings.Replace(parts[3], "batches", "batch", 1), abovePromptTokens: thousands * 1000}
+	return condition, usageClassByPriceField[parts[1]], value
 }
 
-// prices returns one Price for each combination of the model's tiers and prompt size thresholds.
-func (s priceTable) prices(provider, model string) (out []manifest.Price, err error) {
-	tiers, lengths := map[string]bool{"": true}, map[int64]bool{0: true}
-	for t := range s {
-		tiers[t.serviceTier], lengths[t.abovePromptTokens] = true, true
+// parseAmount parses a number that is not negative. It keeps 12 significant digits, because the list contains
+// floating-point noise such as 3.0000000000000004e-07.
+func parseAmount(value any) (*big.Rat, bool) {
+	number, err := strconv.ParseFloat(asString(value), 64)
+	if err != nil || number < 0 {
+		return nil, false
 	}
-	above := slices.Sorted(maps.Keys(lengths))
-	for _, tier := range slices.Sorted(maps.Keys(tiers)) {
-		for _, length := range above {
-			price := map[string]any{"provider": provider, "model": model, "per": 1_000_000, "tier": tier, "above": length}
-			hasUnits := false
-			for c := range bulkhead.Class(bulkhead.NumClasses) {
-				amount := s.lookup(priceCondition{tier, length}, c.Name(), above)
-				per := int64(1_000_000)
-				decimals := 6
-				if amount == nil {
-					continue
-				}
-				if c.Kind() == bulkhead.NonTokenUnits {
-					per = 1
-					decimals = 12
-					hasUnits = true
-				}
-				text := new(big.Rat).Mul(amount, big.NewRat(per, 1)).FloatString(decimals)
-				price[c.Name()] = strings.TrimRight(strings.TrimRight(text, "0"), ".")
-			}
-			if price["input"] == nil && price["output"] == nil && hasUnits {
-				// The model is charged per unit, such as per image, and not per token.
-				price["input"], price["output"] = "0", "0"
-			}
-			if price["input"] == nil || price["output"] == nil {
-				return nil, &UnknownPriceError{"input or output", "has no price"}
-			}
-			var p manifest.Price
-			raw, err := json.Marshal(price)
-			if err == nil {
-				err = json.Unmarshal(raw, &p)
-			}
-			if err != nil {
-				return nil, fmt.Errorf("price of %s: %w", model, err)
-			}
-			out = append(out, p)
-		}
-	}
-	return out, nil
+	return new(big.Rat).SetString(strconv.FormatFloat(number, 'g', 12, 64))
 }

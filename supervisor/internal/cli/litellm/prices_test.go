@@ -34,37 +34,67 @@ const sampleModelJSON = `{"litellm_provider": "openai", "mode": "chat", "max_tok
 	"input_cost_per_token_above_272k_tokens": 4e-06, "cache_read_input_token_cost_above_272k_tokens": 4e-07,
 	"input_cost_per_token_flex": 1e-06, "output_cost_per_token_flex": 5e-06, "cache_read_input_token_cost_flex": 1e-07}`
 
-// If LiteLLM has a price for a service tier and one for long prompts, but none for both together, the higher of the
-// two applies. A field that might be a price is never ignored.
-func TestPriceConversionHandlesServiceTiersAndRejectsUnknownPriceFields(t *testing.T) {
-	read := func(text string) ([]manifest.Price, error) {
-		var described map[string]any
-		if err := json.Unmarshal([]byte(text), &described); err != nil {
-			t.Fatal(err)
-		}
-		return litellm.Prices("main", "m", described, func(string) bool { return false })
+func convertPrices(t *testing.T, text string) ([]manifest.Price, []string, error) {
+	t.Helper()
+	var described map[string]any
+	if err := json.Unmarshal([]byte(text), &described); err != nil {
+		t.Fatal(err)
 	}
-	prices, err := read(sampleModelJSON)
-	if got := summarizePrices(t, prices); err != nil ||
-		got != "2/0.2/10; above 272000 4/0.4/10; tier flex 1/0.1/5; tier flex, above 272000 4/0.4/10" {
-		t.Errorf("%s, %v", got, err)
-	}
-	for old, changed := range map[string]string{
-		`"input_cost_per_token"`:         `"input_cost_per_token_by_moonlight"`,
-		`"output_cost_per_token_flex"`:   `"output_cost_per_token_turbo"`,
-		`"max_tokens": 128000`:           `"regional_processing_uplift_multiplier_eu": 1.1`,
-		`"mode": "chat"`:                 `"tiered_pricing": [{"input_cost_per_token": 1}]`,
-		`"output_cost_per_token": 1e-05`: `"max": 1`,
-		`2e-07`:                          `1.23456789e-07`,
-		`1e-06`:                          `-1e-06`,
+	return litellm.Prices("main", "m", described)
+}
+
+// The entries have the shapes of those in LiteLLM's published list.
+func TestPriceConversionKeepsModelAndReportsSkippedSurcharges(t *testing.T) {
+	const basic = `"input_cost_per_token": 5e-06, "output_cost_per_token": 2.5e-05`
+	for name, tc := range map[string]struct{ entry, want, skipped string }{
+		"a tier and long prompts without a price for both get the higher one": {
+			sampleModelJSON, "2/0.2/10; above 272000 4/0.4/10; tier flex 1/0.1/5; tier flex, above 272000 4/0.4/10", "",
+		},
+		"regional uplift": {
+			`{` + basic + `, "regional_processing_uplift_multiplier_eu": 1.1}`, "5/-/25", "regional_processing_uplift_multiplier_eu",
+		},
+		"multipliers": {
+			`{` + basic + `, "cache_read_input_token_cost": 5e-07, "provider_specific_entry": {"us": 1.1, "fast": 2.0, "eu": 1.2}}`,
+			"5/0.5/25; tier fast 10/1/50; tier us 5.5/0.55/27.5", "provider_specific_entry.eu",
+		},
+		"multipliers for long prompts": {
+			`{` + basic + `, "input_cost_per_token_above_200k_tokens": 1e-05, "provider_specific_entry": {"us": 1.1}}`,
+			"5/-/25; above 200000 10/-/25; tier us 5.5/-/27.5; tier us, above 200000 11/-/27.5", "",
+		},
+		"settings that are not prices": {`{` + basic + `, "provider_specific_entry": {"bedrock_invocation_schema": "titan_v2"}}`, "5/-/25", ""},
+		"search prices by context size": {
+			`{` + basic + `, "search_context_cost_per_query": {"search_context_size_low": 0.025, "search_context_size_medium": 0.0275,
+				"search_context_size_high": 0.03}}`,
+			"5/-/25", "search_context_cost_per_query",
+		},
+		"unknown tier":           {`{` + basic + `, "output_cost_per_token_turbo": 1e-04}`, "5/-/25", "output_cost_per_token_turbo"},
+		"unknown surcharge of 0": {`{` + basic + `, "output_cost_per_pixel": 0.0}`, "5/-/25", ""},
+		"floating-point noise":   {`{"input_cost_per_token": 3.0000000000000004e-07, "output_cost_per_token": 1e-06}`, "0.3/-/1", ""},
+		"fraction of a pico":     {`{"input_cost_per_token": 1.234561e-07, "output_cost_per_token": 1e-06}`, "0.123457/-/1", ""},
+		"embedding":              {`{"mode": "embedding", "input_cost_per_token": 2e-08}`, "0.02/-/0", ""},
+		"image tokens":           {`{"mode": "image_generation", "input_cost_per_token": 5e-06, "output_cost_per_image_token": 3e-05}`, "5/-/0", ""},
+		"audio by the second":    {`{"input_cost_per_second": 0.0001, "output_cost_per_second": 0.0001}`, "0/-/0", "output_cost_per_second"},
+		"no prices":              {`{"mode": "chat", "": 1}`, "", ""},
 	} {
-		text := strings.Replace(sampleModelJSON, old, changed, 1)
-		var unknown *litellm.UnknownPriceError
-		if _, err := read(text); text == sampleModelJSON || !errors.As(err, &unknown) {
-			t.Errorf("%s: %v", changed, err)
+		prices, skipped, err := convertPrices(t, tc.entry)
+		if got := summarizePrices(t, prices); err != nil || got != tc.want || strings.Join(skipped, " ") != tc.skipped {
+			t.Errorf("%s: got %q, skipped %v, error %v; want %q, skipped %q", name, got, skipped, err, tc.want, tc.skipped)
 		}
 	}
-	if prices, err := read(`{"mode": "chat"}`); prices != nil || err != nil {
-		t.Errorf("a model without a price has %v, %v", prices, err)
+}
+
+func TestModelWithoutUsableBasicPricesNeverBecomesFree(t *testing.T) {
+	for _, entry := range []string{
+		`{"mode": "chat", "input_cost_per_token": 1e-06}`,
+		`{"tiered_pricing": [{"input_cost_per_token": 1e-06, "output_cost_per_token": 1e-06}]}`,
+		`{"input_cost_per_token": 0, "output_cost_per_token": 0, "input_cost_per_request": 0.005}`,
+		`{"mode": "image_generation", "input_cost_per_pixel": 1.9e-08, "output_cost_per_pixel": 0.0}`,
+		`{"input_cost_per_token": -1e-06, "output_cost_per_token": 1e-06}`,
+		`{"input_cost_per_token": 1e308, "output_cost_per_token": 1e-06}`,
+		`{"input_cost_per_token": "NaN", "output_cost_per_token": 1e-06}`,
+	} {
+		if prices, _, err := convertPrices(t, entry); prices != nil || !errors.Is(err, litellm.ErrNoUsablePrice) {
+			t.Errorf("%s: got %v, %v", entry, prices, err)
+		}
 	}
 }

@@ -81,7 +81,7 @@ func TestAuditorsCanNeitherMakeChangesNorReadTenantContent(t *testing.T) {
 		"list-statements", "get-statement", "list-erasures", "show-erasure", "show-certificate",
 		"audit", "verify-audit", "export-audit", "audit-key",
 		"status", "cluster-status", "list-gpus", "list-slices", "list-models", "list-plugins", "list-tenants",
-		"list-requests", "follow-requests", "overview", "latency", "show-worker",
+		"list-requests", "follow-requests", "overview", "latency", "show-worker", "list-available-models",
 	}
 	auditor := access.Principal{
 		Subject:  "s",

@@ -71,6 +71,7 @@ var operationRules = []Rule{
 	{Action: "correct-charge", Platform: platformAdminRoles, RequiresReason: true},
 	{Action: "limits", Platform: platformReaderRoles, Tenant: anyTenantRole},
 	{Action: "list-prices", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
+	{Action: "list-available-models", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
 	{Action: "usage-explain", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
 	{Action: "watch-activity", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
 	{Action: "usage-digest", Platform: platformReaderRoles, Tenant: anyTenantRole},
