@@ -25,7 +25,7 @@ const tokensPerListedPrice = 1_000_000
 type availableModelHandlers struct{ *handlerBase }
 
 func (h *availableModelHandlers) register(api *API) {
-	registerOperation(api, get("list-available-models", "/available-models", "List the models that clients can call, with their prices"),
+	registerOperation(api, get("list-available-models", "/available-models"),
 		h.authzResourceForModels, h.listAvailableModels)
 }
 

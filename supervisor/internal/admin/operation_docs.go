@@ -72,6 +72,8 @@ var operationGroups = []operationGroup{
 		{"watch-activity", "Stream live activity", "Sends the request rates, usage and limits of the busiest tenants every two seconds."},
 	}},
 	{"Billing", "Prices, signed monthly statements and receipts.", []operationDoc{
+		{"list-available-models", "List available models",
+			"Returns the model names that clients can call, with providers, context windows, capabilities and effective prices."},
 		{"list-prices", "List price book versions", "Returns the versions of the price books, newest first."},
 		{"list-statements", "List statements", "Returns the closed months of each tenant."},
 		{"get-statement", "Get a statement", "Returns a tenant's signed statement for one month, which can be verified offline."},
