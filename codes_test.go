@@ -90,7 +90,7 @@ func constantName(code bulkhead.Code) string {
 	name := "Code"
 	for word := range strings.SplitSeq(string(code), "_") {
 		switch word {
-		case "api", "csr", "id", "json", "url", "utf8":
+		case "api", "csr", "id", "json", "tls", "url", "utf8":
 			name += strings.ToUpper(word)
 		default:
 			name += strings.ToUpper(word[:1]) + word[1:]
