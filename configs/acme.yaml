@@ -40,10 +40,11 @@ spec: {targets: [{provider: echo, model: echo}]}
 kind: Project
 metadata: {name: web, tenant: acme}
 spec:
-  # The defaults depend on the environment's name. Every request needs an owner; in prod and test it
-  # also needs a cost center and a service, and required_tags can require more. Personal keys are
-  # rejected in prod and last up to 30 days in test and sandbox. The request log of sandbox omits
-  # the user, the feature and the client's address (log: usage).
+  # The defaults depend on the class, which other names must declare: `qa: {class: test}`. Every
+  # request needs an owner; in prod and test it also needs a cost center and a service, and
+  # required_tags can require more. Personal keys are rejected in prod and last up to 30 days in test
+  # and sandbox. The request log of sandbox omits the user, the feature and the client's address (log:
+  # usage).
   environments:
     prod: {models: [fast], max_key_life: 8760h}
     test: {models: [fast, echo], limits: {daily: {cost: "1.00"}}}

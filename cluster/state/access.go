@@ -35,21 +35,22 @@ func (t *tx) createWrappedKey(cmd *command.CreateWrappedKey) error {
 		return err
 	}
 	if w.ExpiresAt <= t.nowMillis || w.ExpiresAt > t.nowMillis+maxWrappedKeyLifetimeMillis {
-		return invalidCommandError("expires_at", "A wrapped key must expire in the future and within 30 days.")
+		return invalidCommandError("expires_at", "A one-time key link must expire in the future and within 30 days.")
 	}
 	if err := t.checkTenantUsable(w.Tenant); err != nil {
 		return err
 	}
 	k, ok := t.keys.get(string(w.Key))
 	if !ok || k.Tenant != w.Tenant {
-		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "The tenant has no key "+quoteTruncated(string(w.Key))+".")
+		return bulkhead.CodeKeyNotFound.Errorf("The tenant has no key %s.", quoteTruncated(string(w.Key)))
 	}
 	t.deleteExpiredWrappedKeys()
 	if _, ok := t.oneTimeKeyDeliveries.get(w.ID); ok {
 		return bulkhead.NewError(bulkhead.CodeWrapExists, "A wrapped key with this ID already exists.")
 	}
 	if t.oneTimeKeyDeliveries.len() >= maxWrappedKeys {
-		return bulkhead.NewError(bulkhead.CodeTooManyWraps, "The limit of 4096 wrapped keys is reached. Wait until one is read or expires.")
+		return bulkhead.NewError(bulkhead.CodeTooManyWraps,
+			"The limit of 4096 one-time key links is reached. Wait until one is used or expires.")
 	}
 	t.oneTimeKeyDeliveries = t.oneTimeKeyDeliveries.put(w.ID, &w)
 	return nil
@@ -101,7 +102,7 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 		return err
 	}
 	if g.ExpiresAt <= t.nowMillis || g.ExpiresAt > t.nowMillis+maxGrantLifetimeMillis {
-		return invalidCommandError("expires_at", "A grant must end in the future and within 30 days.")
+		return invalidCommandError("expires_at", "A grant must expire in the future and within 30 days.")
 	}
 	if _, err := t.liveTenant(g.Tenant); err != nil {
 		return err
@@ -112,7 +113,7 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 		return bulkhead.NewError(bulkhead.CodeGrantExists, "A grant with this ID already exists.")
 	}
 	if len(t.Grants(g.Tenant)) >= maxAccessGrantsPerTenant {
-		return bulkhead.NewError(bulkhead.CodeTooManyGrants, "The tenant has reached the limit of 1024 grants per year.")
+		return bulkhead.CodeTooManyGrants.Errorf("The tenant has reached the limit of 1024 grants per year.")
 	}
 	t.logAccessGrants = t.logAccessGrants.put(key, &g)
 	return nil
@@ -146,7 +147,7 @@ func (t *tx) revokeAccess(cmd *command.RevokeAccess) error {
 	key := grantKey(cmd.Tenant, cmd.ID)
 	old, ok := t.logAccessGrants.get(key)
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeGrantNotFound, "The tenant has no grant "+quoteTruncated(cmd.ID)+".")
+		return bulkhead.CodeGrantNotFound.Errorf("The tenant has no grant %s.", quoteTruncated(cmd.ID))
 	}
 	if old.ExpiresAt > t.nowMillis {
 		g := *old

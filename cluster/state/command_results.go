@@ -70,7 +70,7 @@ func (w resultCache) lookup(row *commandDef, env *Envelope) (result any, known b
 	}
 	if d.Type != row.number || string(d.Sum) != string(env.Sum[:]) {
 		return nil, true, bulkhead.NewError(bulkhead.CodeCommandIDReused,
-			"This ID was used for a different command.")
+			"This idempotency key was already used for a different change. Use a new key for each change.")
 	}
 	result, err = d.decode()
 	return result, true, err

@@ -308,7 +308,7 @@ func checkLegalHold(h *legalHold) error {
 
 func (t *tx) checkNoLegalHold(tenant bulkhead.TenantID) error {
 	if _, held := t.legalHolds.get(string(tenant)); held {
-		return bulkhead.NewError(bulkhead.CodeLegalHold, "Tenant "+quoteTruncated(string(tenant))+" is under legal hold.")
+		return bulkhead.CodeLegalHold.Errorf("Tenant %s is under legal hold.", quoteTruncated(string(tenant)))
 	}
 	return nil
 }
@@ -332,7 +332,7 @@ func (t *tx) checkDataDestructionNotStarted(id bulkhead.TenantID) error {
 }
 
 func tenantErasingError(id bulkhead.TenantID) error {
-	return bulkhead.NewError(bulkhead.CodeTenantErasing, "Tenant "+quoteTruncated(string(id))+" is being erased.")
+	return bulkhead.CodeTenantErasing.Errorf("Tenant %s is being erased.", quoteTruncated(string(id)))
 }
 
 func erasureInProgressError(id bulkhead.TenantID) error {
@@ -341,5 +341,5 @@ func erasureInProgressError(id bulkhead.TenantID) error {
 }
 
 func erasureNotFoundError(id bulkhead.TenantID) error {
-	return bulkhead.NewError(bulkhead.CodeErasureNotFound, "Tenant "+quoteTruncated(string(id))+" has no such erasure.")
+	return bulkhead.NewError(bulkhead.CodeErasureNotFound, "Tenant "+quoteTruncated(string(id))+" has no erasure with this ID.")
 }

@@ -35,7 +35,7 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 		return k, err
 	}
 	if k.ExpiresAt != 0 && k.ExpiresAt <= t.nowMillis {
-		return k, invalidCommandError("expires_at", "The key's expiry is in the past.")
+		return k, invalidCommandError("expires_at", "expires_at is in the past. Choose a later time.")
 	}
 	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.nowMillis+maxImportedKeyLifetimeMillis) {
 		return k, invalidCommandError("expires_at", "An imported key must expire within 90 days.")
@@ -68,7 +68,7 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 func (t *tx) revokeKey(cmd *command.RevokeKey) (command.Key, error) {
 	old, ok := t.keys.get(string(cmd.ID))
 	if !ok {
-		return command.Key{}, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.ID))+".")
+		return command.Key{}, bulkhead.CodeKeyNotFound.Errorf("API key %s was not found.", quoteTruncated(string(cmd.ID)))
 	}
 	t.tenantWithSecretsInResult = old.Tenant
 	if old.RevokedAt != 0 {
@@ -84,7 +84,7 @@ func (t *tx) suspendKey(cmd *command.SetSuspended) error {
 	old, ok := t.keys.get(string(cmd.Key))
 	switch {
 	case !ok || old.Tenant != cmd.Tenant:
-		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.Key))+".")
+		return bulkhead.CodeKeyNotFound.Errorf("API key %s was not found.", quoteTruncated(string(cmd.Key)))
 	case old.RevokedAt != 0:
 		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(cmd.Key))+" is revoked.")
 	case old.Suspended != cmd.Suspended:
@@ -132,19 +132,19 @@ func (t *tx) serviceAccountOf(k *command.Key) (*manifest.ServiceAccount, error) 
 	}
 	project, ok := t.objects.get(refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project}))
 	if !ok {
-		return nil, bulkhead.NewError(bulkhead.CodeProjectNotFound,
-			"Tenant "+quoteTruncated(string(k.Tenant))+" has no project "+quoteTruncated(k.Project)+".")
+		return nil, bulkhead.CodeProjectNotFound.Errorf("Tenant %s has no project %s.",
+			quoteTruncated(string(k.Tenant)), quoteTruncated(k.Project))
 	}
 	if _, ok := project.Object.Spec.(*manifest.Project).Environments[k.Env]; !ok {
-		return nil, bulkhead.NewError(bulkhead.CodeEnvironmentNotFound,
-			"Project "+quoteTruncated(k.Project)+" has no environment "+quoteTruncated(k.Env)+".")
+		return nil, bulkhead.CodeEnvironmentNotFound.Errorf("Project %s has no environment %s.",
+			quoteTruncated(k.Project), quoteTruncated(k.Env))
 	}
 	account, ok := t.objects.get(refKey(manifest.Ref{
 		Kind: manifest.KindServiceAccount, Tenant: k.Tenant, Project: k.Project, Name: k.Account,
 	}))
 	if !ok {
-		return nil, bulkhead.NewError(bulkhead.CodeServiceAccountNotFound,
-			"Project "+quoteTruncated(k.Project)+" has no service account "+quoteTruncated(k.Account)+".")
+		return nil, bulkhead.CodeServiceAccountNotFound.Errorf("Project %s has no service account %s.",
+			quoteTruncated(k.Project), quoteTruncated(k.Account))
 	}
 	return account.Object.Spec.(*manifest.ServiceAccount), nil
 }

@@ -26,7 +26,7 @@ type keyStats struct {
 func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	old, ok := t.keys.get(string(cmd.Old))
 	if !ok {
-		return made, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quoteTruncated(string(cmd.Old))+".")
+		return made, bulkhead.CodeKeyNotFound.Errorf("API key %s was not found.", quoteTruncated(string(cmd.Old)))
 	}
 	if err := t.checkRotatable(old); err != nil {
 		return made, err
@@ -67,11 +67,11 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 func (t *tx) checkRotatable(old *command.Key) error {
 	switch {
 	case old.RevokedAt != 0:
-		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(old.ID))+" is revoked.")
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(old.ID))+" is revoked and cannot be rotated.")
 	case old.ExpiresAt != 0 && old.ExpiresAt <= t.nowMillis:
-		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(old.ID))+" has expired.")
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quoteTruncated(string(old.ID))+" has expired and cannot be rotated.")
 	case old.Suspended:
-		return bulkhead.NewError(bulkhead.CodeKeySuspended, "Key "+quoteTruncated(string(old.ID))+" is suspended.")
+		return bulkhead.CodeKeySuspended.Errorf("Key %s is suspended.", quoteTruncated(string(old.ID)))
 	case old.Successor != "":
 		return bulkhead.NewError(bulkhead.CodeKeyRotated,
 			"Key "+quoteTruncated(string(old.ID))+" was already rotated to "+

@@ -70,7 +70,7 @@ func checkCluster(c *Cluster) error {
 }
 
 func noClusterError() error {
-	return bulkhead.NewError(bulkhead.CodeNoCluster, "The cluster has not been initialized yet.")
+	return bulkhead.CodeNoCluster.Errorf("The cluster has not been initialized yet.")
 }
 
 // createJoinToken stores a join token and deletes the expired ones.
@@ -116,11 +116,11 @@ func (t *tx) usableJoinToken(id string) (*joinToken, error) {
 	token, ok := t.joinTokens.get(id)
 	switch {
 	case !ok:
-		return nil, bulkhead.NewError(bulkhead.CodeTokenUnknown, "The join token is not valid.")
+		return nil, bulkhead.CodeTokenUnknown.Errorf("The join token is not valid.")
 	case token.UsedBy != "":
-		return nil, bulkhead.NewError(bulkhead.CodeTokenUsed, "The join token has already been used.")
+		return nil, bulkhead.CodeTokenUsed.Errorf("The join token has already been used.")
 	case token.ExpiresAt <= t.nowMillis:
-		return nil, bulkhead.NewError(bulkhead.CodeTokenExpired, "The join token has expired.")
+		return nil, bulkhead.CodeTokenExpired.Errorf("The join token has expired.")
 	}
 	return token, nil
 }
@@ -133,7 +133,7 @@ func (t *tx) setFeatureLevel(cmd *command.SetLevel) error {
 	}
 	if cmd.Level < t.cluster.Level {
 		return bulkhead.NewError(bulkhead.CodeLevelLowered,
-			"The feature level is "+formatFeatureLevel(t.cluster.Level)+" and never goes back.")
+			"The feature level is "+formatFeatureLevel(t.cluster.Level)+" and cannot be lowered.")
 	}
 	lowest, behind := uint32(math.MaxUint32), ""
 	t.nodes.scan("", func(id string, n *command.Node) bool {

@@ -45,7 +45,7 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 			"Node "+quoteTruncated(n.ID)+" is already a member. Remove it before another machine joins with its name.")
 	}
 	if t.nodes.len() >= maxNodes {
-		return n, bulkhead.NewError(bulkhead.CodeClusterFull, "A cluster can have at most 7 nodes.")
+		return n, bulkhead.CodeClusterFull.Errorf("A cluster can have at most 7 nodes.")
 	}
 	if err := t.checkFeatureLevel(n.Level); err != nil {
 		return n, err
@@ -158,7 +158,7 @@ func (t *tx) removeNode(cmd *command.RemoveNode) error {
 		return err
 	}
 	if t.nodes.len() == 1 {
-		return bulkhead.NewError(bulkhead.CodeLastNode, "The last node of a cluster cannot be removed.")
+		return bulkhead.CodeLastNode.Errorf("The last node of a cluster cannot be removed.")
 	}
 	for _, id := range t.AssignedTo(n.ID) {
 		rec, _ := t.tenants.get(string(id))
@@ -189,7 +189,7 @@ func (t *tx) member(id string) (*command.Node, error) {
 	if _, ok := t.removedNodes.get(id); ok {
 		return nil, bulkhead.NewError(bulkhead.CodeNodeRemoved, "Node "+quoteTruncated(id)+" was removed from the cluster.")
 	}
-	return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no node "+quoteTruncated(id)+".")
+	return nil, bulkhead.CodeNodeUnknown.Errorf("The cluster has no node %s.", quoteTruncated(id))
 }
 
 // diskKnown reports whether a disk ID belongs to a current or former member, or to a replica of any

@@ -80,11 +80,11 @@ func checkRef(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
 		isModelName := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part) // may contain spaces and non-ASCII letters
 		if !isModelName && !isPrintableASCII(part, maxObjectRefFieldBytes) {
-			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name contains characters that are not allowed.")
+			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name contains characters that are not allowed; "+manifest.NameHint+".")
 		}
 	}
 	if ref.Kind == manifest.KindTenant && (!bulkhead.ValidName(ref.Name) || ref.Tenant != "" || ref.Project != "") {
-		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": not a valid tenant name")
+		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": the tenant name is not valid; "+manifest.NameHint)
 	}
 	key := refKey(ref)
 	if _, twice := seen.get(key); twice || ref.Name == "" {
@@ -98,7 +98,7 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 	key := refKey(ref)
 	o, ok := t.objects.get(key)
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+ref.String()+".")
+		return bulkhead.CodeObjectNotFound.Errorf("%s was not found.", ref)
 	}
 	if err := t.savePriceBookVersion(o, new(manifest.PriceBook)); err != nil {
 		return err
@@ -261,7 +261,7 @@ func (t *tx) recordLaunchCheck(cmd *command.RecordLaunchCheck) error {
 	key := refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: cmd.Tenant, Name: cmd.Project})
 	old, ok := t.objects.get(key)
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeProjectNotFound, "The tenant has no project "+quoteTruncated(cmd.Project)+".")
+		return bulkhead.CodeProjectNotFound.Errorf("The tenant has no project %s.", quoteTruncated(cmd.Project))
 	}
 	o := *old
 	o.Meta.LaunchedAt = t.nowMillis

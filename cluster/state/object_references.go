@@ -19,7 +19,7 @@ func (t *tx) checkReferences(cmd *command.Apply) error {
 		case missing == "":
 		case len(cmd.Upsert) == 0:
 			err = bulkhead.NewError(bulkhead.CodeStillReferenced,
-				"Nothing was deleted, because "+quoteTruncated(o.String())+" refers to "+missing+".")
+				"Nothing was deleted, because "+quoteTruncated(o.String())+" refers to "+missing+". Change or delete that object first.")
 		default:
 			err = bulkhead.NewError(bulkhead.CodeInvalidManifest, o.String()+" refers to "+missing+", which does not exist.")
 		}

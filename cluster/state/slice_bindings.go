@@ -61,7 +61,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	}
 	claim, ok := t.objects.get(refKey(claimRef(cmd.Tenant, cmd.Claim)))
 	if !ok {
-		return b, bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+claimRef(cmd.Tenant, cmd.Claim).String()+".")
+		return b, bulkhead.CodeObjectNotFound.Errorf("%s was not found.", claimRef(cmd.Tenant, cmd.Claim))
 	}
 	if cmd.ClaimGeneration != claim.Meta.Generation {
 		return b, gpuSliceTakenError("The claim has changed since it was read.")

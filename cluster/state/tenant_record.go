@@ -121,7 +121,7 @@ func (t *tx) bumpTenantRev(id bulkhead.TenantID) {
 func (t *tx) liveTenant(id bulkhead.TenantID) (tenant, error) {
 	rec, ok := t.tenants.get(string(id))
 	if !ok || rec.Deleted {
-		return tenant{}, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(id))+".")
+		return tenant{}, bulkhead.CodeTenantNotFound.Errorf("Tenant %s was not found.", quoteTruncated(string(id)))
 	}
 	return *rec, nil
 }

@@ -17,7 +17,7 @@ func (t *tx) resetTenantJournal(cmd *command.ResetLog) error {
 		return err
 	}
 	if !rec.Suspended {
-		return bulkhead.NewError(bulkhead.CodeTenantNotSuspended, "A tenant must be suspended before its log is reset.")
+		return bulkhead.CodeTenantNotSuspended.Errorf("A tenant must be suspended before its log is reset.")
 	}
 	t.startNewJournal(cmd.Tenant, &rec)
 	t.storeTenantAndBumpRev(cmd.Tenant, &rec)

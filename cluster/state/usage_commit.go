@@ -29,7 +29,7 @@ type CommitResult struct {
 func (t *tx) commitReceipts(cmd *command.CommitReceipts) (result CommitResult, err error) {
 	old, ok := t.tenants.get(string(cmd.Tenant))
 	if !ok {
-		return result, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(cmd.Tenant))+".")
+		return result, bulkhead.CodeTenantNotFound.Errorf("Tenant %s was not found.", quoteTruncated(string(cmd.Tenant)))
 	}
 	if old.Epoch == 0 || len(old.PublicKey) != ed25519.PublicKeySize {
 		return result, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The tenant has no epoch, so the signature cannot be verified.")

@@ -44,7 +44,7 @@ func (t *tx) correctUsage(cmd *command.CorrectUsage) error {
 		return err
 	}
 	if _, ok := t.tenants.get(string(cmd.Tenant)); !ok {
-		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quoteTruncated(string(cmd.Tenant))+".")
+		return bulkhead.CodeTenantNotFound.Errorf("Tenant %s was not found.", quoteTruncated(string(cmd.Tenant)))
 	}
 	if _, ok := t.usageCorrections.get(key); ok {
 		return bulkhead.NewError(bulkhead.CodeCorrectionExists,

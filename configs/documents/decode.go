@@ -165,7 +165,7 @@ func (c *decoder) eachEntry(n *yaml.Node, path string, visit func(e mappingEntry
 		}
 		at := joinPath(path, key)
 		if seen[key] {
-			c.addError(e.key, at, "given twice")
+			c.addError(e.key, at, "is set twice; remove one")
 			continue
 		}
 		seen[key] = true

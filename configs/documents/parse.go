@@ -43,7 +43,7 @@ func Parse(name string, r io.Reader, limit int64) (*File, error) {
 	}
 	f := &File{name: name}
 	if int64(len(text)) > limit {
-		return nil, Errors{f.errorAt(position{}, "", fmt.Sprintf("larger than %d bytes", limit))}
+		return nil, Errors{f.errorAt(position{}, "", fmt.Sprintf("is larger than %d bytes", limit))}
 	}
 	if !utf8.Valid(text) {
 		return nil, Errors{f.errorAt(position{}, "", "not valid UTF-8")}
@@ -128,7 +128,7 @@ func (f *File) syntaxError(err error) *Error {
 		return f.notAllowedError(at, "directives are")
 	}
 	if strings.Contains(le.Message, "max depth") {
-		return f.errorAt(at, "", fmt.Sprintf("nested deeper than %d", maxNestingDepth))
+		return f.errorAt(at, "", fmt.Sprintf("is nested deeper than %d levels", maxNestingDepth))
 	}
 	return f.errorAt(at, "", "syntax: "+sanitizeForTerminal(strings.TrimSpace(le.Message+" "+le.ContextMsg), 200))
 }

@@ -73,8 +73,8 @@ func TestSignedInUsersAreLimitedByTheirRoles(t *testing.T) {
 	if log := olga.mustRun("logs", "--tenant", "fraud", "-o", "json"); !strings.Contains(log, served.RequestID()) {
 		t.Errorf("an owner reads %s", log)
 	}
-	olga.expectDenied(`there is no tenant "risk"`, "logs", "--tenant", "risk")
-	olga.expectDenied(`there is no tenant "absent"`, "logs", "--tenant", "absent")
+	olga.expectDenied(`Tenant "risk" was not found`, "logs", "--tenant", "risk")
+	olga.expectDenied(`Tenant "absent" was not found`, "logs", "--tenant", "absent")
 	olga.expectDenied("", "tenant", "suspend", "fraud")
 
 	// A platform administrator reads a tenant's log only with the owner's grant and a reason.

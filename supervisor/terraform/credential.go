@@ -14,9 +14,6 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// maxCredentialBytes limits the size of a credential. bulkhead apply has the same limit.
-const maxCredentialBytes = 48 << 10
-
 // sealCredential encrypts the configured credential with the cluster's public key and stores it in o. The
 // credential is sent with every write; the server keeps the stored value if it is unchanged.
 func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object, config tftypes.Value) error {
@@ -35,15 +32,11 @@ func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object,
 	switch {
 	case secret == "":
 		return errors.New(credentialAttribute + " is empty; omit it or set it to null if the upstream needs no credential")
-	case len(secret) > maxCredentialBytes:
-		return fmt.Errorf("%s is larger than %d bytes", credentialAttribute, maxCredentialBytes)
 	case strings.ContainsAny(secret, "\r\n\x00"):
 		return errors.New(credentialAttribute + " has more than one line, which an HTTP header cannot carry")
 	}
-	if w, ok := o.Spec.(*manifest.AlertRule); ok && w.Format == manifest.FormatWebhook {
-		if _, err := manifest.SigningKey(secret); err != nil {
-			return fmt.Errorf("%s %w", credentialAttribute, err)
-		}
+	if err := manifest.CheckSecret(s, secret); err != nil {
+		return fmt.Errorf("%s %w", credentialAttribute, err)
 	}
 	key, err := r.client.SealingKey(ctx)
 	if err != nil {

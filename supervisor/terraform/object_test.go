@@ -181,7 +181,7 @@ func TestValidationErrorsAreAttachedToAttributes(t *testing.T) {
 		{"bulkhead_tenant", `{"name": "a", "owner": "o@a.example", "cost_center": "CC-1", "limits": {"daily": {"cost": "-1"}}}`,
 			`AttributeName("limits").AttributeName("daily").AttributeName("cost")`, "must not be negative"},
 		{"bulkhead_tenant", `{"name": "a", "owner": "o@a.example", "cost_center": "CC-1", "time_zone": "Europe/Nowhere"}`,
-			`AttributeName("time_zone")`, "there is no time zone"},
+			`AttributeName("time_zone")`, "unknown time zone"},
 		{"bulkhead_project", `{"name": "web", "tenant": "acme", "environments": {"prod": {"max_key_life": "soon"}}}`,
 			`AttributeName("environments").ElementKeyString("prod").AttributeName("max_key_life")`, "is not a duration"},
 		{"bulkhead_project", `{"name": "web", "tenant": "nobody", "environments": {"prod": {}}}`, `AttributeName("tenant")`, "tenant"},

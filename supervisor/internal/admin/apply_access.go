@@ -65,7 +65,7 @@ func checkWriteAccess(caller *authz.Caller, tenants []bulkhead.TenantID, refs []
 	}
 	for _, ref := range refs {
 		if !canWriteTenantObject(caller.Principal, ref) {
-			return authz.Deny("your role may not write %s", ref)
+			return authz.Deny("your role may not change %s; ask the tenant's owner or a platform administrator", ref)
 		}
 	}
 	return nil

@@ -76,7 +76,7 @@ func TestOneInvalidObjectRejectsTheWholeApply(t *testing.T) {
 		want    string
 	}{
 		{"dangling reference", replaced("provider: main", "provider: other"), "Route acme/org/fast: spec.targets[0].provider"},
-		{"unknown time zone", replaced("Europe/Berlin", "Europe/Berlim"), "there is no time zone"},
+		{"unknown time zone", replaced("Europe/Berlin", "Europe/Berlim"), "unknown time zone"},
 		{"corrupt credential", withCredential(corrupt), "Provider acme/main: spec.credential"},
 		{"credential of another tenant", withCredential(f.sealCredential("globex", "main")), "Provider acme/main: spec.credential"},
 		{"unsealed credential", withCredential(nil), "is not sealed to this cluster"},

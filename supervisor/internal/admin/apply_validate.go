@@ -64,7 +64,7 @@ func checkTimeZones(objects []manifest.Object) []manifest.Problem {
 			continue
 		}
 		if _, err := time.LoadLocation(tenant.TimeZone); err != nil {
-			reason := fmt.Sprintf("there is no time zone %.64q", tenant.TimeZone)
+			reason := fmt.Sprintf("unknown time zone %.64q; use an IANA name such as Europe/Berlin", tenant.TimeZone)
 			problems = append(problems, manifest.Problem{Ref: object.Ref, Field: "spec.time_zone", Reason: reason})
 		}
 	}

@@ -86,7 +86,7 @@ func (h *auditHandlers) authzResourceForAuditLog(query *wire.AuditLogQuery, defa
 
 	tenant, ok := auditlog.TenantOf(log)
 	if !ok {
-		return authz.Resource{}, problem.InvalidParam("log", "is neither platform nor tenant/NAME")
+		return authz.Resource{}, problem.InvalidParam("log", "must be platform or tenant/NAME")
 	}
 	resource := authz.Resource{Tenants: []bulkhead.TenantID{tenant}, Object: "log " + log}
 	if !authz.HasAuditLog(h.stateSnapshot(), tenant) {
@@ -122,7 +122,7 @@ func checkAuditAction(action string) error {
 	if slices.Contains(known, action) {
 		return nil
 	}
-	return problem.InvalidParam("action", fmt.Sprintf("%.80q is never recorded", action)+documents.Suggest(action, known))
+	return problem.InvalidParam("action", fmt.Sprintf("%.80q is not a known action", action)+documents.Suggest(action, known))
 }
 
 func (h *auditHandlers) search(_ context.Context, in *wire.AuditQuery) (*huma.StreamResponse, error) {
@@ -192,7 +192,7 @@ func (h *auditHandlers) export(_ context.Context, query *wire.AuditLogQuery) (*h
 		return nil, err
 	}
 	if stored, ok := h.stateSnapshot().AuditLog(log); !ok || stored.Size == 0 {
-		return nil, problem.New(http.StatusNotFound, bulkhead.CodeLogNotFound, "nothing was ever written to this log")
+		return nil, problem.New(http.StatusNotFound, bulkhead.CodeLogNotFound, "the audit log has no records; check the name of the tenant")
 	}
 
 	return h.streamLines("export the audit log", func(ctx context.Context, out lineWriter) error {

@@ -127,7 +127,7 @@ func (b *handlerBase) awaitTenantConfigOnAllNodes(ctx context.Context, action st
 	}
 	if err := b.propagation.WaitApplied(ctx, b.stateSnapshot().Index()); err != nil {
 		b.log.Error(action+": wait for the other nodes", zap.Error(err))
-		return huma.Error504GatewayTimeout("the change is stored, but not every node has confirmed that it is in effect; repeat it")
+		return huma.Error504GatewayTimeout("the change is stored, but not every node has confirmed that it is in effect; retry")
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (b *handlerBase) awaitTenantConfigOnThisNode(ctx context.Context, action st
 		tenant, _ := b.stateSnapshot().Tenant(id)
 		if err := b.dataPlane.Await(ctx, id, tenant.Rev); err != nil {
 			b.log.Error(action+": wait for the data plane", zap.String("tenant", string(id)), zap.Error(err))
-			return huma.Error504GatewayTimeout("the change is stored, but this node has not confirmed that it is in effect; repeat it")
+			return huma.Error504GatewayTimeout("the change is stored, but this node has not confirmed that it is in effect; retry")
 		}
 	}
 	return nil

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/danielgtaylor/huma/v2"
 )
@@ -79,7 +81,7 @@ func findNode(status *wire.ClusterStatus, id string) (wire.NodeStatus, bool) {
 }
 
 func nodeNotFound(id string) error {
-	return huma.Error404NotFound(fmt.Sprintf("the cluster has no node %.63q", id))
+	return problem.NotFound(bulkhead.CodeNodeNotFound, "The cluster has no node %.63q.", id)
 }
 
 // memberStatus returns the current status of one member, or the error for the client.
@@ -175,7 +177,7 @@ func (h *clusterHandlers) transferLeadership(ctx context.Context, in *bodyInput[
 			return nil, err
 		}
 		if !node.Voter || !node.Alive {
-			return nil, huma.Error409Conflict(fmt.Sprintf("node %s cannot lead: it must be alive and a voter", node.ID))
+			return nil, huma.Error409Conflict(fmt.Sprintf("node %s cannot become the leader: it must be alive and a voter", node.ID))
 		}
 	}
 
@@ -220,7 +222,7 @@ func (h *clusterHandlers) removeNode(ctx context.Context, in *removeNodeInput) (
 	}
 	if removed.Voter && remainingVoters < minLiveVoters {
 		return nil, huma.Error409Conflict(fmt.Sprintf(
-			"without %s the cluster would have %d live voters, but it needs at least %d: let another node join first",
+			"without %s the cluster would have %d live voters, but it needs at least %d; add another node first",
 			in.ID, remainingVoters, minLiveVoters))
 	}
 

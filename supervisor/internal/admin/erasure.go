@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/hex"
 	"io"
-	"net/http"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -123,7 +122,7 @@ func (h *erasureHandlers) cancelErasure(ctx context.Context, in *tenantWriteInpu
 	tenant := bulkhead.TenantID(in.Tenant)
 	current, ok := h.stateSnapshot().Erasure(tenant)
 	if !ok {
-		return nil, problem.New(http.StatusNotFound, bulkhead.CodeErasureNotFound, "the tenant is not being erased")
+		return nil, problem.NotFound(bulkhead.CodeErasureNotFound, "The tenant is not being erased.")
 	}
 	_, err := h.commitAndAwaitEnforcement(ctx, "cancel erasure", in.commandID,
 		&command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
@@ -164,7 +163,7 @@ func (h *erasureHandlers) showDataDestructionCertificate(_ context.Context, in *
 	tenant := bulkhead.TenantID(in.Tenant)
 	stored, ok := h.stateSnapshot().Erasure(tenant)
 	if !ok || len(stored.Certificate) == 0 {
-		return nil, problem.New(http.StatusNotFound, bulkhead.CodeCertificateNotFound, "there is no certificate: the tenant is not erased")
+		return nil, problem.NotFound(bulkhead.CodeCertificateNotFound, "The tenant has no erasure certificate, because it has not been erased.")
 	}
 
 	out := wire.Certificate{Tenant: tenant, Certificate: string(stored.Certificate)}

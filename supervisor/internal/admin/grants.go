@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +35,7 @@ func (h *grantHandlers) authzResourceForCreate(_ context.Context, in *tenantBody
 	resource.After = in.Body
 
 	if err == nil && in.Body.To != authz.TokenSubject && !manifest.ValidOwner(in.Body.To) {
-		err = problem.InvalidParam("to", "is not an email address")
+		err = problem.InvalidParam("to", "must be an email address")
 	}
 	return resource, err
 }
@@ -93,7 +92,7 @@ func (h *grantHandlers) authzResourceForRevoke(ctx context.Context, in *revokeGr
 	if grant, ok := h.findGrant(tenant, in.ID); ok {
 		resource.Before = toWireGrant(&grant, time.Now())
 	} else if authz.CallerFrom(ctx).Principal.CanSee(tenant) { // This error would reveal that the tenant exists.
-		err = problem.New(http.StatusNotFound, bulkhead.CodeGrantNotFound, fmt.Sprintf("there is no grant %.64q", in.ID))
+		err = problem.NotFound(bulkhead.CodeGrantNotFound, "Grant %.64q was not found.", in.ID)
 	}
 	return resource, err
 }

@@ -69,8 +69,8 @@ func (h *keyHandlers) authzResourceForRotate(_ context.Context, in *rotateKeyInp
 func (h *keyHandlers) authzResourceForKeyID(id string) (authz.Resource, error) {
 	if !strings.HasPrefix(id, keyIDPrefix) {
 		// The value may be a secret key that was pasted by mistake, so it is neither echoed nor recorded.
-		return authz.Resource{Object: "Key"}, problem.New(http.StatusNotFound, bulkhead.CodeKeyNotFound,
-			"that is not a key ID; key IDs start with "+keyIDPrefix)
+		return authz.Resource{Object: "Key"}, problem.NotFound(bulkhead.CodeKeyNotFound,
+			"The value is not a key ID, which starts with %s and differs from the key itself.", keyIDPrefix)
 	}
 
 	resource := authz.Resource{Object: "Key " + id, NotFound: keyNotFound(id)}
@@ -90,7 +90,7 @@ func (h *keyHandlers) authzResourceForKeyID(id string) (authz.Resource, error) {
 }
 
 func keyNotFound(id string) error {
-	return problem.New(http.StatusNotFound, bulkhead.CodeKeyNotFound, fmt.Sprintf("there is no key %.64q", id))
+	return problem.NotFound(bulkhead.CodeKeyNotFound, "API key %.64q was not found.", id)
 }
 
 func (h *keyHandlers) authzResourceForCreate(ctx context.Context, in *bodyInput[wire.CreateKey]) (authz.Resource, error) {
@@ -126,7 +126,7 @@ func (h *keyHandlers) createKey(ctx context.Context, in *bodyInput[wire.CreateKe
 		}
 		key.Hash, err = hex.DecodeString(req.Hash)
 		if err != nil {
-			return nil, problem.InvalidParam("hash", "is not 64 hexadecimal digits")
+			return nil, problem.InvalidParam("hash", "must have 64 hexadecimal digits")
 		}
 		key.Display = req.Display
 		key.Imported = true

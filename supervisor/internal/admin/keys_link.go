@@ -22,7 +22,7 @@ const oneTimeLinkPath = basePath + "/unwrap"
 
 // errInvalidLink is the response to every invalid link, whatever the cause, so that guesses reveal nothing.
 var errInvalidLink = problem.New(http.StatusNotFound, bulkhead.CodeWrapNotFound,
-	"the link is not valid, has expired or was used already; if you did not use it, the key may be compromised: have it revoked")
+	"the link is not valid, has expired or was already used; if you did not use it, the key may be compromised and should be revoked")
 
 // createOneTimeLink stores the secret of key, encrypted with a new token, and returns that token. The token itself
 // is not stored.

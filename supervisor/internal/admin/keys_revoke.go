@@ -42,7 +42,7 @@ func planRevocation(view *state.View, req *wire.RevokeKeys) (*revocationPlan, er
 		return nil, problem.InvalidParam("owner", "or service_account is required")
 	}
 	if req.Owner != "" && !manifest.ValidOwner(req.Owner) {
-		return nil, problem.InvalidParam("owner", "is not an email address")
+		return nil, problem.InvalidParam("owner", "must be an email address")
 	}
 
 	plan := &revocationPlan{keysToRevoke: []bulkhead.KeyID{}, keysToKeep: []bulkhead.KeyID{}}

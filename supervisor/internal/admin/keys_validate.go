@@ -97,7 +97,7 @@ func isAnotherUser(principal access.Principal, email string) bool {
 // and users can create them only for themselves. The holder of the admin token must name the owner.
 func checkKeyOwner(creator access.Principal, req *wire.CreateKey, owner string, class manifest.Class) error {
 	if owner != "" && !manifest.ValidOwner(owner) {
-		return problem.InvalidParam("owner", "is not an email address")
+		return problem.InvalidParam("owner", "must be an email address")
 	}
 	if !req.Personal {
 		return nil
@@ -166,7 +166,8 @@ func requirePassedLaunchCheck(view *state.View, req *wire.CreateKey) error {
 		return nil
 	}
 	return problem.New(http.StatusConflict, bulkhead.CodeLaunchRequired,
-		fmt.Sprintf("%s requires a launch check first: bulkhead doctor --launch --team %s/%s", req.Env, req.Tenant, req.Project))
+		fmt.Sprintf("environment %q requires a launch check first; run bulkhead doctor --launch --team %s/%s",
+			req.Env, req.Tenant, req.Project))
 }
 
 // defaultServiceName returns the service name of the API key's service account, or "" if the account does not exist.
@@ -214,7 +215,7 @@ func newKeyExpiry(settings manifest.Settings, req *wire.CreateKey, now time.Time
 	case req.ExpiresAt.IsZero() && req.Personal:
 		return now.Add(min(defaultPersonalKeyLifetime, maxLifetime)), nil
 	case req.ExpiresAt.After(latest.Add(clockSkewAllowance)):
-		return time.Time{}, problem.InvalidParam("expires_at", fmt.Sprintf("is too late: the maximum key lifetime here is %s", maxLifetime))
+		return time.Time{}, problem.InvalidParam("expires_at", fmt.Sprintf("exceeds the maximum key lifetime of %s", maxLifetime))
 	case req.ExpiresAt.IsZero(), req.ExpiresAt.After(latest):
 		return latest, nil
 	}
@@ -240,7 +241,8 @@ func replacementKeyLifetime(settings manifest.Settings, old *command.Key) (time.
 }
 
 func personalKeysForbiddenError(env string) error {
-	return problem.New(http.StatusForbidden, bulkhead.CodePersonalKeysForbidden, "personal keys are not allowed in this environment: "+env)
+	return problem.New(http.StatusForbidden, bulkhead.CodePersonalKeysForbidden,
+		fmt.Sprintf("environment %q does not allow personal keys; create a key for a service account instead", env))
 }
 
 // parseSourceCIDRs converts addresses and CIDRs to canonical CIDRs, without duplicates.

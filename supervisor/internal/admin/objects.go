@@ -121,7 +121,7 @@ func parseKind(name string) (manifest.Kind, error) {
 	}
 	kind, ok := manifest.ParseKind(name)
 	if !ok {
-		return "", problem.InvalidParam("kind", fmt.Sprintf("%.40q is not known", name))
+		return "", problem.InvalidParam("kind", fmt.Sprintf("%.40q is unknown; use one of %v", name, manifest.Kinds()))
 	}
 	return kind, nil
 }

@@ -36,7 +36,7 @@ const neverUsedGracePeriodDays = 7
 // unusedResourceReportCaveats lists what the report of unused and ownerless resources cannot detect. Every report
 // includes it, so that an empty one is not taken as proof that all is well.
 var unusedResourceReportCaveats = []string{
-	"whether an owner still works here: the gateway has no user directory; when a user leaves, " +
+	"whether an owner has left the organization: the gateway has no user directory; when a user leaves, " +
 		"run bulkhead key revoke --owner EMAIL, then bulkhead get orphans --owner EMAIL",
 	"requests of the last few seconds, which are not in the ledger yet",
 }
@@ -236,7 +236,7 @@ func (f *unusedResourceFinder) checkTenant(tenant *state.Tenant, hasActiveKey bo
 	}
 	switch {
 	case lastDay == "":
-		f.addReportEntry(item, reasonNeverUsed, "it never had a request", remedy)
+		f.addReportEntry(item, reasonNeverUsed, "it has never sent a request", remedy)
 	case lastDay < f.unusedCutoff.In(ledger.TimeZone(f.view, tenant.ID)).Format(time.DateOnly):
 		f.addReportEntry(item, reasonUnused, "last request "+lastDay, remedy)
 	}

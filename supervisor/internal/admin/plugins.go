@@ -79,7 +79,7 @@ func (h *pluginHandlers) listPlugins(context.Context, *noInput) (*response[wire.
 // as it is configured with it.
 func (h *pluginHandlers) addPlugin(ctx context.Context, in *addPluginInput) (*response[wire.RegisteredPlugin], error) {
 	if !bulkhead.ValidName(in.Name) {
-		return nil, problem.InvalidParam("name", "must be 1 to 63 of a-z, 0-9 and inner hyphens")
+		return nil, problem.InvalidParam("name", "is not valid; "+manifest.NameHint)
 	}
 	plugin, err := h.storeBinary(in.body)
 	if err != nil {

@@ -144,7 +144,7 @@ func checkRequestIDPrefix(prefix string) error {
 		}
 	}
 	return problem.New(http.StatusBadRequest, bulkhead.CodeInvalidRequestID,
-		"request: want req_ and 4 to 32 hexadecimal digits, as in the response header x-request-id")
+		"request must be req_ and 4 to 32 hexadecimal digits, as in the response header x-request-id")
 }
 
 // padRequestID returns the lowest request ID with the given prefix, which must not be longer than an ID.
@@ -156,7 +156,7 @@ func padRequestID(prefix string) string {
 func checkSearchTerms(terms string) error {
 	isWordRune := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 	if terms != "" && !strings.ContainsFunc(terms, isWordRune) {
-		return problem.New(http.StatusBadRequest, bulkhead.CodeInvalidRequest, "grep: want whole words, not a regular expression")
+		return problem.New(http.StatusBadRequest, bulkhead.CodeInvalidRequest, "grep takes whole words, not a regular expression")
 	}
 	return nil
 }

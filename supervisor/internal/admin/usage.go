@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"net/http"
 	"net/url"
 	"strings"
 	"time"
@@ -153,7 +152,7 @@ func (h *usageHandlers) listLimits(ctx context.Context, in *wire.LimitsQuery) (*
 			{Kind: manifest.KindServiceAccount, Tenant: tenant, Project: in.Project, Name: in.Account},
 		} {
 			if ref.Name != "" && storedSpec(view, ref) == nil {
-				return nil, problem.New(http.StatusNotFound, bulkhead.CodeObjectNotFound, "there is no "+ref.String())
+				return nil, problem.NotFound(bulkhead.CodeObjectNotFound, "%s was not found.", ref)
 			}
 		}
 	}

@@ -80,7 +80,7 @@ func queryWorker(
 	if err != nil {
 		release()
 		cause := errors.Unwrap(err) // Drop the URL, whose search terms may be taken from a prompt.
-		return nil, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's worker does not respond.").WithCause(cause)
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's worker does not respond. Try again.").WithCause(cause)
 	}
 
 	respBody := &workerResponseBody{ReadCloser: resp.Body, release: sync.OnceFunc(release)}

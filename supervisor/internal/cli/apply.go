@@ -20,9 +20,6 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxCredentialBytes limits the size of a provider credential.
-const maxCredentialBytes = 48 << 10
-
 // errInvalidManifest marks an invalid manifest. The command line itself was valid, so the exit status is
 // ExitFailure.
 var errInvalidManifest = errors.New("nothing was applied")
@@ -149,10 +146,7 @@ func (a *app) sealCredentials(ctx context.Context, api *client.Client, docs []do
 		if !ok || s.Secret() == nil {
 			continue
 		}
-		secret, err := a.readSecret(s.Secret())
-		if w, ok := d.Spec.(*manifest.AlertRule); ok && err == nil && w.Format == manifest.FormatWebhook {
-			_, err = manifest.SigningKey(string(secret))
-		}
+		secret, err := a.readSecret(s)
 		if err != nil {
 			return fmt.Errorf("%w: %w", errInvalidManifest, documents.Errors{d.At("spec.credential", err.Error())})
 		}
@@ -171,8 +165,9 @@ func (a *app) sealCredentials(ctx context.Context, api *client.Client, docs []do
 	return nil
 }
 
-// readSecret reads a credential from its file or environment variable.
-func (a *app) readSecret(c *manifest.Credential) ([]byte, error) {
+// readSecret reads the credential of holder from its file or environment variable, and validates it.
+func (a *app) readSecret(holder manifest.CredentialHolder) ([]byte, error) {
+	c := holder.Secret()
 	source, text := "environment variable "+c.Env, a.streams.Getenv(c.Env)
 	if c.File != "" {
 		f, err := os.Open(c.File)
@@ -180,19 +175,14 @@ func (a *app) readSecret(c *manifest.Credential) ([]byte, error) {
 			return nil, err
 		}
 		defer f.Close()
-		raw, err := io.ReadAll(io.LimitReader(f, maxCredentialBytes+2))
+		raw, err := io.ReadAll(io.LimitReader(f, manifest.MaxSecretBytes+2))
 		if err != nil {
 			return nil, err
 		}
 		source, text = "file "+c.File, strings.TrimRight(string(raw), "\r\n")
 	}
-	switch {
-	case text == "":
-		return nil, fmt.Errorf("%s is empty or not set", source)
-	case len(text) > maxCredentialBytes:
-		return nil, fmt.Errorf("%s is larger than %d bytes", source, maxCredentialBytes)
-	case strings.ContainsRune(text, 0):
-		return nil, fmt.Errorf("%s contains binary data", source)
+	if err := manifest.CheckSecret(holder, text); err != nil {
+		return nil, fmt.Errorf("%s %w", source, err)
 	}
 	return []byte(text), nil
 }

@@ -88,7 +88,7 @@ func checkInvoiceReconciliation(t *testing.T, s *shell) {
 		}
 	}
 	s.mustFail(cli.ExitFailure, "unknown provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
-	s.mustFail(cli.ExitFailure, `there is no tenant "amce"`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
+	s.mustFail(cli.ExitFailure, `Tenant "amce" was not found`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
 	s.mustFail(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
 	for _, provider := range []string{"openai", "unused"} {
 		quiet := s.tempFile("quiet.csv", "usage_date_utc,model_version,usage_input_tokens_no_cache\n2026-01-05,gpt-5,9\n")
@@ -199,7 +199,7 @@ func TestCommandsFailIfAFilterFlagNamesANonexistentObject(t *testing.T) {
 		want string
 		args string
 	}{
-		{"there is no Project", "limits --tenant acme --project nope"}, {"there is no tenant", "usage --tenant nope"}, {"want req_", "logs --tenant acme --request foo"},
+		{"Project acme/nope was not found", "limits --tenant acme --project nope"}, {"was not found", "usage --tenant nope"}, {"must be req_", "logs --tenant acme --request foo"},
 	} {
 		s.mustFail(cli.ExitFailure, c.want, strings.Fields(c.args)...)
 	}

@@ -158,7 +158,7 @@ func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "Project acme/web", "delete", "Route", "fast", "--tenant", "acme")
 	s.mustFail(cli.ExitFailure, `Route "nope" was not found`, "get", "route", "nope")
 	s.mustRun("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
-	s.mustFail(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
+	s.mustFail(cli.ExitFailure, "ServiceAccount acme/web/bot was not found", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.stdin = strings.Split(acmeManifest, "---")[0]
 	out = s.mustRun("apply", "-f", "-", "--prune", "--yes", "-o", "csv")
 	if out != "action,kind,tenant,project,name\n"+
@@ -229,7 +229,7 @@ func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	}
 	s.mustFail(cli.ExitFailure, `no environment "dev"`, "key", "create", "--tenant",
 		"acme", "--project", "web", "--env", "dev", "--service-account", "bot")
-	s.mustFail(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
+	s.mustFail(cli.ExitFailure, `API key "key_none" was not found`, "key", "revoke", "key_none")
 }
 
 func TestRequestAppearsInUsageReportAndLogs(t *testing.T) {
@@ -324,7 +324,7 @@ func TestPluginCanBeAddedListedAndRemoved(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
 	s.mustFail(cli.ExitFailure, "is not a regular file", "plugin", "add", "x", t.TempDir())
 	s.mustRun("plugin", "remove", "special")
-	s.mustFail(cli.ExitFailure, "There is no Plugin special", "plugin", "remove", "special")
+	s.mustFail(cli.ExitFailure, "Plugin special was not found", "plugin", "remove", "special")
 }
 
 func TestAddressAndTokenComeFromFlagsOrEnvironment(t *testing.T) {

@@ -96,7 +96,7 @@ func TestGPUSlicesCommandShowsStatusOfEachGPUAllocationRequest(t *testing.T) {
 		`acme|scoring|1g.18gb, 2 cores, 4096 MiB|ready|n1|GPU-a|1g.18gb at 3|`)
 	s.mustRun("apply", "-f", s.tempFile("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))
 	expectRows(t, s.csvRows("gpu", "slices", "--tenant", "globex"))
-	s.mustFail(cli.ExitFailure, "there is no tenant", "gpu", "slices", "--tenant", "nobody")
+	s.mustFail(cli.ExitFailure, "was not found", "gpu", "slices", "--tenant", "nobody")
 }
 
 func TestGPUPlanCommandPreviewsPlacementWithoutChangingCluster(t *testing.T) {

@@ -187,7 +187,7 @@ func TestKeyCanBeSuspendedAndResumed(t *testing.T) {
 	}
 	s.mustRun("key", "revoke", id)
 	s.mustFail(cli.ExitFailure, "is revoked", "key", "suspend", id)
-	s.mustFail(cli.ExitFailure, "there is no key", "key", "suspend", "key_none")
+	s.mustFail(cli.ExitFailure, "was not found", "key", "suspend", "key_none")
 }
 
 func TestUnusedAndOwnerlessObjectsAreListedWithSuggestedFix(t *testing.T) {

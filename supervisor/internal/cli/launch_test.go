@@ -304,8 +304,21 @@ func TestLaunchCheckRequiresANonProdEnvironmentButNoProd(t *testing.T) {
 	d.expectCleanedUp(2)
 	s, _ = startLaunchCheckFixture(t, strings.Replace(productionReadyTeamsManifest, sandbox, "", 1))
 	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure ||
-		!strings.Contains(found[0].Why, "neither test nor sandbox") {
+		!strings.Contains(found[0].Why, "no environment of the class test or sandbox") {
 		t.Errorf("only prod: exit %d: %+v", status, found)
+	}
+}
+
+func TestLaunchCheckCoversEveryEnvironmentOfTheClassProd(t *testing.T) {
+	t.Parallel()
+	const prod = "    prod: {limits: {daily: {cost: \"10.00\"}}}\n"
+	s, _ := startLaunchCheckFixture(t, strings.Replace(productionReadyTeamsManifest, prod, prod+"    eu-live: {class: prod}\n", 1))
+	status, found, _ := s.runLaunchCheck("--team", "globex/shop")
+	hasNoLimit := func(f launchCheckFinding) bool {
+		return f.Env == "eu-live" && f.Check == "limits present" && f.Result != "ok"
+	}
+	if status != cli.ExitFailure || !slices.ContainsFunc(found, hasNoLimit) {
+		t.Errorf("exit %d: %+v", status, found)
 	}
 }
 

@@ -44,7 +44,7 @@ func TestTeamsCSVRoundTrips(t *testing.T) {
 	// Fields that the table does not have stay unchanged.
 	s.mustRun("apply", "-f", s.tempFile("more.yaml",
 		"kind: Tenant\nmetadata: {name: care}\nspec: {owner: ann@x.example, cost_center: care, time_zone: Europe/Berlin}\n"))
-	if out := s.mustRun("apply", "-f", s.tempFile("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out,
+	if out := s.mustRun("apply", "-f", s.tempFile("teams.csv", "Tenant,Environment,Tier\ncare,sandbox,dedicated\n")); !strings.Contains(out,
 		"~ Tenant care\n    spec.tier: (none) -> \"dedicated\"\n0 created, 1 updated") {
 		t.Errorf("one cell:\n%s", out)
 	}
@@ -53,6 +53,7 @@ func TestTeamsCSVRoundTrips(t *testing.T) {
 func TestTeamsCSVErrorsCiteEveryInvalidLine(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
+	s.mustFail(cli.ExitFailure, "write NAME:prod", "apply", "-f", s.tempFile("a.csv", "team,environments\ncare,qa\n"))
 	s.mustFail(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.tempFile("a.csv", "team,bugdet\na,1\n"))
 	s.mustFail(cli.ExitFailure, "team: is missing", "apply", "-f", s.tempFile("a.csv", "project\na\n"))
 	_, _, errs := s.run("apply", "-f",

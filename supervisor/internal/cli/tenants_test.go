@@ -97,7 +97,7 @@ func TestTenantDeleteRequiresConfirmation(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "--reason is required", "tenant", "delete", "acme", "--yes")
 	s.mustFail(cli.ExitUsage, "--export requires --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
 	s.mustFail(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
-	s.mustFail(cli.ExitFailure, "there is no tenant", "tenant", "delete", "nobody", "--reason", "x", "--yes")
+	s.mustFail(cli.ExitFailure, "was not found", "tenant", "delete", "nobody", "--reason", "x", "--yes")
 	status, out, errs := s.run("tenant", "delete", "acme", "--reason", "the team leaves")
 	if status != cli.ExitUsage || out != "" || !strings.Contains(errs, "requires a terminal; use --yes") ||
 		!strings.Contains(errs, "0 API keys") {

@@ -55,7 +55,7 @@ func TestModelWeightsUploadSkipsFilesThatTheServerAlreadyHas(t *testing.T) {
 		t.Errorf("stored %v, %v", stored, err)
 	}
 	expectRows(t, s.csvRows("weights", "list"), "Weights|acme||tiny|2 files, 1 MiB")
-	s.mustFail(cli.ExitFailure, "There is no Weights tiny", "weights", "remove", "tiny")
+	s.mustFail(cli.ExitFailure, "Weights tiny was not found", "weights", "remove", "tiny")
 	s.mustRun("weights", "remove", "tiny", "--tenant", "acme")
 	expectRows(t, s.csvRows("get", "weights"))
 }

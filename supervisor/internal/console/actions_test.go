@@ -198,3 +198,30 @@ func TestKeyFormOffersOnlyExistingEnvironments(t *testing.T) {
 	b := newFixture(t).signIn("user")
 	b.expect(200, b.newGetRequest("create-key"), ">test<", ">prod<", "!>sandbox<")
 }
+
+func TestPlanShowsTheSettingsOfNewObjects(t *testing.T) {
+	b := newFixture(t).signIn("admin")
+	const form = "create-tenant?owner=o@bank.example&cost_center=7&project=app&account=bot&daily_cost=12.50"
+	b.expect(200, b.newPostRequest(form, "name", "new"), "<pre>owner: o@bank.example", "cost: &#34;12.50&#34;", "!Before")
+	b.expect(422, b.newPostRequest(form, "name", "Data Science"), "is not a valid tenant name", "such as data-science")
+}
+
+func TestProviderFormStoresTheAPIKeySealedAndNeverShowsIt(t *testing.T) {
+	f := newFixture(t)
+	b := f.signIn("owner")
+	const secret = "sk-canary-0123456789"
+	const form = "add-provider?tenant=fraud&preset=openai"
+	b.expect(200, b.newGetRequest(form), `type="password"`, `value="anthropic"`, "!allow_private")
+	b.expect(403, b.newPostRequest(form, "name", "own", "api_key", secret), "unencrypted HTTP", "!"+secret)
+
+	b = f.signInFrom("127.0.0.1:4711", "owner")
+	b.expect(422, b.newPostRequest(form, "name", "Own", "api_key", secret), "is not a valid name", "!"+secret)
+	b.expect(303, b.newPostRequest(form, "name", "own", "api_key", secret))
+	b.expect(409, b.newPostRequest(form, "name", "own", "api_key", "other"), "already exists")
+
+	object, _, _ := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindProvider, Tenant: "fraud", Name: "own"})
+	stored, err := f.Box.OpenCredential("fraud", "own", object.Spec.(*manifest.Provider).Credential.Sealed)
+	if err != nil || string(stored) != secret {
+		t.Errorf("the stored credential is %q, %v", stored, err)
+	}
+}

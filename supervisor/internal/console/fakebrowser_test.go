@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"html"
 	"io"
 	"net/http"
@@ -21,13 +22,20 @@ var (
 // fakeBrowser sends requests to the fixture's console with one cookie.
 type fakeBrowser struct {
 	*fixture
-	cookie string
+	remoteAddr string
+	cookie     string
 }
 
 // signIn returns a browser that is signed in as one of testUsers.
 func (f *fixture) signIn(user string) *fakeBrowser {
 	f.t.Helper()
-	b := &fakeBrowser{fixture: f}
+	return f.signInFrom("192.0.2.1:1234", user)
+}
+
+// signInFrom is like signIn for a browser with the given address and port.
+func (f *fixture) signInFrom(remoteAddr, user string) *fakeBrowser {
+	f.t.Helper()
+	b := &fakeBrowser{fixture: f, remoteAddr: remoteAddr}
 	resp := b.expect(http.StatusSeeOther, b.newPostRequest("sign-in", "link", f.sessions.NewLink(user, user).Link))
 	b.cookie, _, _ = strings.Cut(resp.Header().Get("Set-Cookie"), ";")
 	return b
@@ -36,6 +44,7 @@ func (f *fixture) signIn(user string) *fakeBrowser {
 // newGetRequest returns a request for a URL relative to /console/.
 func (b *fakeBrowser) newGetRequest(page string) *http.Request {
 	r := httptest.NewRequest(http.MethodGet, "/console/"+page, nil)
+	r.RemoteAddr = cmp.Or(b.remoteAddr, r.RemoteAddr)
 	r.Header = http.Header{"Cookie": {b.cookie}, "Sec-Fetch-Site": {"same-origin"}}
 	return r
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -273,4 +274,22 @@ func TestFormatMoneyRoundsExactlyAndIgnoresHugeExponents(t *testing.T) {
 			t.Errorf("formatMoney(%q) = %s, want %s", in, got, want)
 		}
 	}
+}
+
+func TestHealthTableDoesNotShowADeletedProviderAsServing(t *testing.T) {
+	f := newFixture(t)
+	failed := f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 0, 0)
+	failed.Provider, failed.Outcome, failed.Status = "gone", bulkhead.Failed, 502
+	f.recordRequests(failed)
+
+	admin, owner := f.signIn("admin"), f.signIn("owner")
+	admin.expect(200, admin.newGetRequest("routes"), ">deleted<", "!>serving<")
+	owner.expect(200, owner.newGetRequest("routes"), ">none served<", "!>serving<")
+}
+
+func TestNavigationListsTenantsForPlatformStaff(t *testing.T) {
+	f := newFixture(t)
+	admin, owner := f.signIn("admin"), f.signIn("owner")
+	admin.expect(200, admin.newGetRequest("overview"), ">Tenants</a>")
+	owner.expect(200, owner.newGetRequest("overview"), "!>Tenants</a>")
 }

@@ -236,3 +236,14 @@ func TestConcurrentFeedbackScoresCannotExceedMaximumCountPerRequest(t *testing.T
 		t.Errorf("%d scores were accepted, want %d", taken.Load(), maxFeedbackScoresPerRequest)
 	}
 }
+
+func TestRetentionPolicyForAClassStillAppliesAfterAnEnvironmentIsDeleted(t *testing.T) {
+	config := retentionConfig(false)
+	config.EnvironmentClasses = manifest.EnvironmentClasses{"qa": manifest.ClassTest, "live": manifest.ClassProd}
+	table := newRetentionTable(config)
+	for env, want := range map[string]time.Duration{"qa": 24 * time.Hour, "live": 90 * 24 * time.Hour} {
+		if got := table.lookup(&receipt.Receipt{Project: "app", Env: env}).Log; got != want {
+			t.Errorf("requests of %s are kept for %v, want %v", env, got, want)
+		}
+	}
+}

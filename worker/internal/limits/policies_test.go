@@ -250,3 +250,28 @@ func TestLimitOfTemporaryPolicyRefusesRequestsUntilPolicyExpires(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicyForAClassLimitsEveryEnvironmentOfThatClass(t *testing.T) {
+	config := tenantConfig("UTC", nil)
+	config.EnvironmentClasses = manifest.EnvironmentClasses{"live": manifest.ClassProd, "qa": manifest.ClassTest}
+	config.Policies = []control.Policy{{Name: "one", Spec: manifest.Policy{Environments: []string{"prod"}, Limits: dailyRequestLimit(1)}}}
+	limiter, err := limits.New("acme", config)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, step := range []struct {
+		env        string
+		isAdmitted bool
+	}{{"live", true}, {"prod", false}, {"live", false}, {"qa", true}} {
+		request := newRequest(t0, 1, 1)
+		request.Env = step.env
+		reservation := limiter.Reserve(request).Reservation
+		if (reservation != nil) != step.isAdmitted {
+			t.Fatalf("request in %s: admitted = %t", step.env, reservation != nil)
+		}
+		if reservation != nil {
+			limiter.Settle(reservation, 2, 3)
+		}
+	}
+}

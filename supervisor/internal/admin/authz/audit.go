@@ -29,7 +29,7 @@ const (
 )
 
 var errAuditUnavailable = problem.New(http.StatusServiceUnavailable, bulkhead.CodeAuditUnavailable,
-	"the audit log cannot be written, so nothing was done; try again")
+	"nothing was done, because the audit log cannot be written; try again")
 
 // auditLogDestination is an audit log to which a request is recorded.
 type auditLogDestination struct {

@@ -3,7 +3,6 @@ package authz
 import (
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
@@ -67,5 +66,5 @@ func Deny(format string, args ...any) error {
 // TenantNotFound returns the 404 error for a tenant that does not exist or that the caller may not
 // see. The two cases must be indistinguishable.
 func TenantNotFound(id bulkhead.TenantID) error {
-	return problem.New(http.StatusNotFound, bulkhead.CodeTenantNotFound, fmt.Sprintf("there is no tenant %.63q", string(id)))
+	return problem.NotFound(bulkhead.CodeTenantNotFound, "Tenant %.63q was not found.", string(id))
 }

@@ -29,11 +29,11 @@ type Token struct{ secretHash [sha256.Size]byte }
 // ASCII characters without spaces.
 func NewToken(secret string) (Token, error) {
 	if len(secret) < minTokenLength || len(secret) > maxTokenLength {
-		return Token{}, fmt.Errorf("admin token has %d characters, want %d to %d", len(secret), minTokenLength, maxTokenLength)
+		return Token{}, fmt.Errorf("the admin token has %d characters; it must have %d to %d", len(secret), minTokenLength, maxTokenLength)
 	}
 	for i := range len(secret) {
 		if secret[i] <= ' ' || secret[i] >= 0x7f {
-			return Token{}, errors.New("admin token: want printable ASCII without spaces")
+			return Token{}, errors.New("the admin token must be printable ASCII without spaces")
 		}
 	}
 	return Token{sha256.Sum256([]byte(secret))}, nil

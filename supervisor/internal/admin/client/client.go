@@ -110,7 +110,7 @@ func LoadTLSConfig(file string) (*tls.Config, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("read certificates: %s contains none", file)
+		return nil, fmt.Errorf("%s contains no PEM certificate", file)
 	}
 	return &tls.Config{RootCAs: pool}, nil
 }
@@ -123,7 +123,7 @@ func ParseAddr(addr string) (string, error) {
 	}
 	u, err := url.Parse(full)
 	if err != nil || !isBaseURL(u) {
-		return "", fmt.Errorf("address %q: want http://HOST:PORT or https://HOST:PORT", addr)
+		return "", fmt.Errorf("address %q must have the form http://HOST:PORT or https://HOST:PORT", addr)
 	}
 	return u.Scheme + "://" + u.Host, nil
 }

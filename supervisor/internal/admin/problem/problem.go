@@ -40,6 +40,11 @@ func New(status int, code bulkhead.Code, detail string, fields ...*huma.ErrorDet
 	return &document{ErrorModel: model, Code: code}
 }
 
+// NotFound returns a 404 error. Its detail is the formatted sentence, followed by the remedy of code.
+func NotFound(code bulkhead.Code, format string, args ...any) error {
+	return New(http.StatusNotFound, code, code.Errorf(format, args...).Message)
+}
+
 // InvalidParam returns a 422 error for one parameter. reason continues a sentence that starts with
 // the parameter's name, as in "is not an email address".
 func InvalidParam(param, reason string) error {
@@ -57,7 +62,7 @@ func WithRetryAfter(err error, delay time.Duration) error {
 func FromError(log *zap.Logger, action string, err error) error {
 	if errors.Is(err, cluster.ErrUnknownOutcome) {
 		log.Warn(action, zap.Error(err))
-		return huma.Error504GatewayTimeout("the change may or may not have been applied; repeat it with the same Idempotency-Key")
+		return huma.Error504GatewayTimeout("the change may or may not have been applied; retry with the same Idempotency-Key")
 	}
 	if errors.Is(err, context.Canceled) {
 		return huma.NewError(statusClientClosedRequest, "the client disconnected")

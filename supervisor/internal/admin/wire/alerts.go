@@ -42,7 +42,7 @@ type Spending struct {
 	Tenant     bulkhead.TenantID `json:"tenant,omitempty"`
 	Currency   string            `json:"currency"`
 	CostBefore bulkhead.Total    `json:"cost_before" doc:"Yesterday's cost up to the end of the same hour."`
-	Budget     *bulkhead.Total   `json:"budget,omitempty" doc:"Sum of the daily budgets in the tenants' specs. Absent if there is none or if the totals are in several currencies."`
+	Budget     *bulkhead.Total   `json:"budget,omitempty" doc:"Sum of the tenants' daily budgets. Absent if there is none or if the totals are in several currencies."`
 	BudgetUsed bulkhead.Total    `json:"budget_used" doc:"Cost of the tenants that have a daily budget."`
 	receipt.Totals
 }

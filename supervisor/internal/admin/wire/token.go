@@ -28,7 +28,7 @@ func ReadToken(path string) (string, error) {
 	}
 	accessibleToOthers := st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" // Windows has no permission bits.
 	if !st.Mode().IsRegular() || accessibleToOthers {
-		return "", fmt.Errorf("token file %s: mode %04o, want a regular file with mode 0600", path, st.Mode().Perm())
+		return "", fmt.Errorf("token file %s has mode %04o; it must be a regular file with mode 0600", path, st.Mode().Perm())
 	}
 
 	raw, err := io.ReadAll(io.LimitReader(f, maxTokenFileBytes))

@@ -49,7 +49,7 @@ func (s *Store) Export(ctx context.Context, name string, w io.Writer) error {
 	logs := s.snapshot()
 	log, ok := logs.AuditLog(name)
 	if !ok || !isValidLogName(name) {
-		return bulkhead.NewError(bulkhead.CodeLogNotFound, "Nothing was ever written to this log.")
+		return bulkhead.NewError(bulkhead.CodeLogNotFound, "The audit log has no records. Check the name of the tenant.")
 	}
 	finalCheckpoint, err := signCheckpoint(s.cfg.Cluster, s.cfg.Signer, log)
 	if err != nil {

@@ -25,9 +25,10 @@ const MaxTokenBytes = 24 << 10
 // These errors do not depend on the token, so that a response does not reveal which check failed.
 var (
 	errInvalidToken           = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
-	errUserMayNotSendRequests = bulkhead.NewError(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests.")
-	errGroupsOmitted          = bulkhead.NewError(bulkhead.CodeMemberNotAllowed,
-		"The holder of this token may not send requests: "+access.GroupsOmittedHint+".")
+	errUserMayNotSendRequests = bulkhead.NewError(bulkhead.CodeMemberNotAllowed,
+		"This user may not send inference requests. Ask an administrator to add a matching entry to request_scopes.")
+	errGroupsOmitted = bulkhead.NewError(bulkhead.CodeMemberNotAllowed,
+		"This user may not send inference requests: "+access.GroupsOmittedHint+".")
 
 	errIssuerUnavailable = &bulkhead.Error{
 		Kind:       bulkhead.Unavailable,
