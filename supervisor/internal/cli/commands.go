@@ -18,6 +18,7 @@ func (a *app) helpSections() []helpSection {
 	return []helpSection{
 		section("Getting started",
 			suggestedFor(a.devCommand(), "init", "setup", "start", "run", "up", "demo"),
+			suggestedFor(a.statusCommand(), "health", "info"),
 			suggestedFor(a.consoleCommand(), "ui", "dashboard"),
 		),
 		section("Providers and models",

@@ -138,11 +138,7 @@ func addKeyLimitFlags(c *cobra.Command) func() *manifest.Limits {
 	l := new(manifest.Limits)
 	day, month := new(manifest.Window), new(manifest.Window)
 	count := func(name, usage string, to **int64) {
-		c.Flags().Func(name, "limit the key to this many "+usage, func(s string) error {
-			n, err := strconv.ParseInt(s, 10, 64)
-			*to = &n
-			return err
-		})
+		c.Flags().Func(name, "limit the key to this many "+usage, countSetter(to))
 	}
 	count("requests-per-minute", "requests per minute", &l.RequestsPerMinute)
 	count("tokens-per-minute", "tokens per minute", &l.TokensPerMinute)

@@ -60,5 +60,5 @@ func (a *app) providerCommand() *cobra.Command {
 	test.Flags().StringVar(&tenant, "tenant", "", "tenant that uses the provider and pays for the test (required)")
 	test.Flags().StringVar(&model, "model", "", "upstream model to test (default: a model from the provider or its routes)")
 	test.Flags().StringVar(&url, "url", "", "address of the inference API (default: $BULKHEAD_URL)")
-	return newCommandGroup("provider", "List provider presets and test providers", presets, test)
+	return newCommandGroup("provider", "Add, list and test providers", a.providerAddCommand(), presets, test)
 }

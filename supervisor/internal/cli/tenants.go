@@ -15,7 +15,7 @@ import (
 
 func (a *app) tenantCommand() *cobra.Command {
 	return newCommandGroup("tenant", "Create, inspect, suspend and delete tenants",
-		a.tenantListCommand(), a.tenantWorkerCommand(),
+		a.tenantCreateCommand(), a.tenantListCommand(), a.tenantWorkerCommand(),
 		a.tenantActionCommand("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
 		a.tenantActionCommand("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
 		a.tenantResetLogCommand(), a.tenantDeleteCommand(), a.tenantLegalHoldCommand(),
