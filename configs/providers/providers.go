@@ -103,6 +103,12 @@ func Presets() []Preset {
 	return presets
 }
 
+// FindPreset returns the named preset without its models.
+func FindPreset(name string) (Preset, bool) {
+	preset, ok := presetsByName()[name]
+	return preset, ok
+}
+
 // Effective returns a copy of p whose omitted fields are filled in from its preset. The preset's
 // options are merged individually, unless p selects a different adapter. A base URL with
 // placeholders is not inherited.

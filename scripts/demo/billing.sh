@@ -52,7 +52,8 @@ go build -buildvcs=false -o "$work/fakeprovider" ./scripts/fakeprovider/fakeprov
 
 "$work/fakeprovider" > "$work/provider" & provider=$!
 start() {
-  "$work/bin/bulkhead" dev --data "$work/data" --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 > "$work/node.out" 2>> "$work/node.log" & node=$!
+  "$work/bin/bulkhead" dev --ignore-provider-keys --data "$work/data" --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 \
+    > "$work/node.out" 2>> "$work/node.log" & node=$!
   for _ in $(seq 600); do grep -qs curl "$work/node.out" && break; sleep 0.1; done
   grep -q curl "$work/node.out" || die "the node does not start"
   load_dev_env "$work/data"

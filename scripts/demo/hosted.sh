@@ -21,7 +21,7 @@ cleanup() {
 trap cleanup EXIT
 model=${MODEL:-$work/toy.gguf}
 [ -n "${MODEL:-}" ] || go run ./scripts/demo/toygguf "$model"
-PATH=$(dirname "$server"):$PATH bin/bulkhead dev --data "$work/data" \
+PATH=$(dirname "$server"):$PATH bin/bulkhead dev --ignore-provider-keys --data "$work/data" \
   --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 > "$work/node.out" 2> "$work/node.log" & node=$!
 for _ in $(seq 600); do grep -qs curl "$work/node.out" && break; sleep 0.1; done
 grep -q curl "$work/node.out" || { cat "$work/node.log" >&2; exit 1; }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs the README's first commands in the current directory, and stops at the first failure.
 set -eu
-make run >node.out 2>&1 &
+make run ARGS=--ignore-provider-keys >node.out 2>&1 &
 until grep -q curl node.out; do
 	kill -0 $! || { cat node.out; exit 1; }
 	sleep 0.2

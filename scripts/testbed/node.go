@@ -87,9 +87,10 @@ func (n *Node) SetAddresses(host string, inferencePort, adminPort, clusterPort i
 	n.AdminURL = "http://" + n.AdminAddr
 }
 
-// ConfigureDev makes the node run `bulkhead dev` with the given additional flags.
+// ConfigureDev makes the node run `bulkhead dev` with the given additional flags. The node ignores the provider
+// keys in the developer's environment, so that no test can send traffic to a real provider.
 func (n *Node) ConfigureDev(flags ...string) {
-	n.Args = slices.Concat([]string{"dev"}, flags, []string{
+	n.Args = slices.Concat([]string{"dev", "--ignore-provider-keys"}, flags, []string{
 		"--data", n.DataDir, "--listen", cmp.Or(n.ListenAddr, anyPortAddr), "--admin-listen", cmp.Or(n.AdminAddr, anyPortAddr),
 	})
 }

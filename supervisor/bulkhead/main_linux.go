@@ -45,7 +45,7 @@ func run() int {
 		Dev: func(ctx context.Context, o cli.DevOptions) error {
 			return dev.Run(ctx, dev.Options{
 				Data: o.Data, Listen: o.Listen, AdminListen: o.AdminListen, AllowPlain: o.AllowPlain,
-				Nodes: o.Nodes, Demo: o.Demo, Version: version, Out: o.Out,
+				Nodes: o.Nodes, Demo: o.Demo, Version: version, Out: o.Out, Getenv: o.Getenv,
 			})
 		},
 		Doctor: func(_ context.Context, o cli.DoctorOptions) error {

@@ -130,6 +130,7 @@ async function testDevSignInLink() {
     /(http:\S+)\/console\/\S+(?=\s)/,
     file('bin/bulkhead'),
     'dev',
+    '--ignore-provider-keys',
     '--data',
     `${dir}/dev`,
     '--listen',

@@ -9,7 +9,8 @@ import * as sims from './sim/all.mjs';
 export async function start(programs) {
   const work = mkdtempSync(join(tmpdir(), 'clients-'));
   const servers = await sims.start();
-  const args = ['dev', '--data', join(work, 'data'), '--listen', '127.0.0.1:0', '--admin-listen', '127.0.0.1:0'];
+  const addresses = ['--listen', '127.0.0.1:0', '--admin-listen', '127.0.0.1:0'];
+  const args = ['dev', '--ignore-provider-keys', '--data', join(work, 'data'), ...addresses];
   const node = spawn(join(programs, 'bulkhead'), args, { stdio: ['ignore', 'pipe', 'pipe'] });
   const ended = new Promise((resolve) => {
     node.on('exit', resolve);

@@ -74,7 +74,8 @@ func TestCollectorAcceptsTracesAndMetrics(t *testing.T) {
 	const trace = "4bf92f3577b34da6a3ce929d0e0e4736"
 	address, got := startReceiver(t)
 	data := t.TempDir()
-	dev := exec.Command("../../../bin/bulkhead", "dev", "--data", data, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
+	dev := exec.Command("../../../bin/bulkhead", "dev", "--ignore-provider-keys",
+		"--data", data, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
 	dev.Env = append(os.Environ(), "OTEL_EXPORTER_OTLP_ENDPOINT=http://"+address, "OTEL_METRIC_EXPORT_INTERVAL=1000")
 	dev.Stderr = os.Stderr
 	requireNoError(t, dev.Start())

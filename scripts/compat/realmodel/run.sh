@@ -29,7 +29,8 @@ fi
 free() { go -C scripts/compat/clients/goclients run ./transcript -free; }
 port=$(free); data=$(free); admin=$(free)
 (cd "$runtime" && exec node server.mjs "$MODEL" "$port") > "$work/model.log" 2>&1 & model=$!
-bin/bulkhead dev --data "$work/data" --listen "127.0.0.1:$data" --admin-listen "127.0.0.1:$admin" > "$work/node.log" 2>&1 & node=$!
+bin/bulkhead dev --ignore-provider-keys --data "$work/data" --listen "127.0.0.1:$data" --admin-listen "127.0.0.1:$admin" \
+  > "$work/node.log" 2>&1 & node=$!
 for _ in $(seq 300); do grep -q ready "$work/model.log" && grep -q curl "$work/node.log" && break; sleep 0.1; done
 grep -q ready "$work/model.log" || { cat "$work/model.log" >&2; exit 1; }
 load_dev_env "$work/data"

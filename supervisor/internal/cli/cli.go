@@ -45,6 +45,8 @@ type DevOptions struct {
 	Demo        bool      // runs a simulated company with past usage and live traffic
 	Nodes       int       // 1, or 3 for a cluster on loopback addresses
 	Out         io.Writer // receives the getting-started instructions
+
+	Getenv func(name string) string // looks up provider API keys; nil with --ignore-provider-keys
 }
 
 // DoctorOptions are the flags of bulkhead doctor.

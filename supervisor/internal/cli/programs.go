@@ -41,8 +41,13 @@ func loadConfig(path string) (configs.Server, error) {
 
 func (a *app) devCommand() *cobra.Command {
 	opts := DevOptions{Out: a.streams.Out}
+	var ignoreProviderKeys bool
 	c := &cobra.Command{
 		Use: "dev", Short: "Run a local development node or three-node cluster with two demo tenants", Args: noArgs,
+		Long: "Run a local development node or three-node cluster with two demo tenants.\n\n" +
+			"Each provider whose API key is in the environment, such as OPENAI_API_KEY or ANTHROPIC_API_KEY, is set up with its models\n" +
+			"and prices; bulkhead provider presets lists the variables. A key is ignored if it is a Bulkhead key, if a variable such as\n" +
+			"OPENAI_BASE_URL points to another endpoint, and with --demo.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if opts.Nodes != 1 && opts.Nodes != 3 {
 				return usageErrorf("--nodes %d: expected 1 or 3", opts.Nodes)
@@ -58,6 +63,9 @@ func (a *app) devCommand() *cobra.Command {
 				return fmt.Errorf("resolve data directory: %w", err)
 			}
 			opts.Data = data
+			if !ignoreProviderKeys {
+				opts.Getenv = a.streams.Getenv
+			}
 			return a.daemonEntryPoints.Dev(cmd.Context(), opts)
 		},
 	}
@@ -68,6 +76,7 @@ func (a *app) devCommand() *cobra.Command {
 		"serve HTTP without TLS on non-loopback addresses, for example in a container")
 	c.Flags().BoolVar(&opts.Demo, "demo", false,
 		"run a simulated company with weeks of usage, statements, alerts and live traffic (default --data: ./.bulkhead-demo)")
+	c.Flags().BoolVar(&ignoreProviderKeys, "ignore-provider-keys", false, "do not set up providers from API keys in the environment")
 	c.Flags().IntVar(&opts.Nodes, "nodes", 1, "number of nodes: 1, or 3 for a local cluster whose first node uses the listen addresses")
 	return c
 }

@@ -18,7 +18,7 @@ func (a *app) providerCommand() *cobra.Command {
 	presets := &cobra.Command{
 		Use: "presets [NAME]", Short: "List the built-in provider presets, or show one in detail", Args: optionalArg("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			t, all := output.NewTable("name", "title", "adapter", "base_url", "models", "catalog_date", "note"), providers.Presets()
+			t, all := output.NewTable("name", "title", "adapter", "base_url", "key_env", "models", "catalog_date", "note"), providers.Presets()
 			if len(args) > 0 {
 				all = slices.DeleteFunc(all, func(p providers.Preset) bool { return p.Name != args[0] })
 				if a.outputFlag == "" {
@@ -29,7 +29,7 @@ func (a *app) providerCommand() *cobra.Command {
 				return fmt.Errorf("preset %q was not found; see bulkhead provider presets", args[0])
 			}
 			for _, p := range all {
-				t.Add(p.Name, p.Title, p.Adapter, p.BaseURL, strconv.Itoa(len(p.Models)), p.CatalogDate, p.Note)
+				t.Add(p.Name, p.Title, p.Adapter, p.BaseURL, p.KeyEnv, strconv.Itoa(len(p.Models)), p.CatalogDate, p.Note)
 			}
 			return a.print(t, all)
 		},

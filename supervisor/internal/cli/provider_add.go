@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -19,6 +20,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/discovery"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/spf13/cobra"
 )
@@ -256,6 +258,9 @@ func (p *providerAddition) sealCredential(ctx context.Context, api *client.Clien
 	secret, err := p.readSecret(p.spec.Credential)
 	if err != nil {
 		return fmt.Errorf("read the credential: %w", err)
+	}
+	if p.spec.BaseURL == "" && strings.HasPrefix(string(secret), apikey.Prefix) {
+		return fmt.Errorf("the credential is a Bulkhead API key and was not stored; pass an API key of %s", p.preset.Title)
 	}
 	key, err := api.SealingKey(ctx)
 	if err != nil {

@@ -1,29 +1,34 @@
 package dev
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/daemon"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// gettingStartedFormat is the format of the first commands to try. Its arguments are the path of dev.env
-// and that of this program.
+// gettingStartedFormat is the format of the first commands to try. Its arguments are the path of dev.env, a request
+// with curl, and the path of this program.
 const gettingStartedFormat = `
-  . %[1]s
-  curl -s $BULKHEAD_URL/v1/chat/completions -H "Authorization: Bearer $ACME_PROD_KEY" ` +
-	`-H 'Content-Type: application/json' -d '{"model":"echo","messages":[{"role":"user","content":"hello"}]}'
+Send a request from another terminal:
 
-  then try:
-  %[2]s top                  # live view of tenants, rates, spend and limits
-  %[2]s logs --tenant acme   # the request log
-  %[2]s dev --demo           # instead of this node: a node with weeks of simulated usage
+  . %[1]s
+  %[2]s
+
+Then try:
+
+  %[3]s provider add --help   # connect OpenAI, Anthropic, Ollama or another provider
+  %[3]s models --tenant acme  # callable models and their prices
+  %[3]s status                # health, tenants, providers and today's usage
+  %[3]s logs --tenant acme    # the request log
 
 `
 
@@ -32,19 +37,24 @@ func localURL(addr string) string { return "http://" + daemon.LocalDialAddr(addr
 
 // printConsoleLink prints the single-use link that signs in to the console.
 func printConsoleLink(out io.Writer, link string) {
-	fmt.Fprintf(out, "  console: %s (works once; `bulkhead console` prints another)\n", link)
+	fmt.Fprintf(out, "  Console: %s (works once; `bulkhead console` prints another)\n", link)
 }
 
-// printGettingStarted prints which sandbox layers are active, and the commands for a first request.
-func printGettingStarted(out io.Writer, layers []control.Layer, dataDir string) {
+// printIsolation prints which sandbox layers are active.
+func printIsolation(out io.Writer, layers []control.Layer) {
 	active, inactive := summarizeSandboxLayers(layers)
 	if len(active) > 0 {
-		fmt.Fprintf(out, "  tenants are isolated by %s\n", strings.Join(active, ", "))
+		fmt.Fprintf(out, "  Tenant isolation: %s\n", strings.Join(active, ", "))
 	}
 	if len(inactive) > 0 {
-		fmt.Fprintf(out, "  isolation layers unavailable on this host: %s\n", strings.Join(inactive, "; "))
+		fmt.Fprintf(out, "  Isolation features unavailable: %s\n", strings.Join(inactive, "; "))
 	}
-	fmt.Fprintf(out, gettingStartedFormat, shellQuote(filepath.Join(dataDir, "dev.env")), shellQuote(os.Args[0]))
+}
+
+// printGettingStarted prints the commands for a first request to model, or to the echo model if that is empty.
+func printGettingStarted(opts Options, model string) {
+	request := output.ChatCurl("$BULKHEAD_URL/v1", "$ACME_PROD_KEY", cmp.Or(model, "echo"))
+	fmt.Fprintf(opts.Out, gettingStartedFormat, output.ShellQuote(filepath.Join(opts.Data, "dev.env")), request, output.ShellQuote(os.Args[0]))
 }
 
 // summarizeSandboxLayers returns the names of the active layers, and those of the inactive layers with the
@@ -62,15 +72,4 @@ func summarizeSandboxLayers(layers []control.Layer) (active, inactive []string) 
 		}
 	}
 	return slices.Compact(active), slices.Compact(inactive)
-}
-
-// plainShellWord matches strings that need no quotes in a POSIX shell.
-var plainShellWord = regexp.MustCompile(`^[a-zA-Z0-9/._+,:@%-]+$`)
-
-// shellQuote returns s as one word of a POSIX shell.
-func shellQuote(s string) string {
-	if plainShellWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -1,17 +1,13 @@
 package dev
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
@@ -34,6 +30,7 @@ type localCluster struct {
 	dataDir        string // parent of the nodes' data directories
 	binaryPath     string // path of the bulkhead binary
 	adminToken     string
+	cli            adminCLI
 	allowPlainHTTP bool
 	out            io.Writer
 	nodes          []*localNode
@@ -65,7 +62,7 @@ func runCluster(ctx context.Context, opts Options) error {
 	if err != nil {
 		return fmt.Errorf("%w (logs: %s)", err, filepath.Join(c.dataDir, "node*", logFile))
 	}
-	c.printBanner(ctx)
+	c.printBanner(ctx, opts)
 	<-ctx.Done()
 	return nil
 }
@@ -103,6 +100,8 @@ func newLocalCluster(opts Options) (*localCluster, error) {
 			return nil, err
 		}
 	}
+	_, adminURLs := c.urls()
+	c.cli = newAdminCLI(adminURLs, c.adminToken)
 	return c, nil
 }
 
@@ -141,7 +140,7 @@ func (c *localCluster) loadSharedSecrets() error {
 // cluster on the first node. Existing members start before new nodes join, which needs a quorum.
 func (c *localCluster) formCluster(ctx context.Context, start func(*localNode)) error {
 	if first := c.nodes[0]; !first.isMember() {
-		if _, err := c.runCLI(ctx, "", "cluster", "init", "--config", first.configFile(), "-o", "json"); err != nil {
+		if _, err := c.cli(ctx, "", "cluster", "init", "--config", first.configFile(), "-o", "json"); err != nil {
 			return fmt.Errorf("create the cluster: %w", err)
 		}
 		if err := first.writeMemberMarkerFile(); err != nil {
@@ -170,13 +169,13 @@ func (c *localCluster) formCluster(ctx context.Context, start func(*localNode)) 
 func (c *localCluster) join(ctx context.Context, node *localNode) error {
 	var token []byte
 	err := retry(ctx, "a join token", func(ctx context.Context) (err error) {
-		token, err = c.runCLI(ctx, "", "cluster", "token", "--expires-in", "10m")
+		token, err = c.cli(ctx, "", "cluster", "token", "--expires-in", "10m")
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	_, err = c.runCLI(ctx, string(token), "cluster", "join", "--config", node.configFile(), "--token", "-", "--peer",
+	_, err = c.cli(ctx, string(token), "cluster", "join", "--config", node.configFile(), "--token", "-", "--peer",
 		c.nodes[0].clusterAddr)
 	if err != nil {
 		return err
@@ -187,7 +186,7 @@ func (c *localCluster) join(ctx context.Context, node *localNode) error {
 // checkAllNodesAreVoters returns an error unless there is a leader and every node is a live voter.
 func (c *localCluster) checkAllNodesAreVoters(ctx context.Context) error {
 	var status wire.ClusterStatus
-	if err := c.runCLIJSON(ctx, &status, "cluster", "status"); err != nil {
+	if err := c.cli.decode(ctx, &status, "cluster", "status"); err != nil {
 		return err
 	}
 	liveVoters := 0
@@ -227,32 +226,4 @@ func (c *localCluster) urls() (data, admin string) {
 		adminURLs = append(adminURLs, localURL(node.adminAddr))
 	}
 	return strings.Join(dataURLs, ","), strings.Join(adminURLs, ",")
-}
-
-// runCLI runs a bulkhead command against the cluster and returns its standard output.
-func (c *localCluster) runCLI(ctx context.Context, stdin string, args ...string) ([]byte, error) {
-	_, adminURLs := c.urls()
-	var stdout, stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, c.binaryPath, args...)
-	cmd.Env = append(os.Environ(), "BULKHEAD_ADDR="+adminURLs, "BULKHEAD_TOKEN="+c.adminToken)
-	cmd.Stdin = strings.NewReader(stdin)
-	cmd.Stdout = &stdout
-	cmd.Stderr = &stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("bulkhead %s: %w: %s", strings.Join(args[:min(2, len(args))], " "), err, bytes.TrimSpace(stderr.Bytes()))
-	}
-	return stdout.Bytes(), nil
-}
-
-// runCLIJSON runs a bulkhead command with -o json and decodes its output into result.
-func (c *localCluster) runCLIJSON(ctx context.Context, result any, args ...string) error {
-	output, err := c.runCLI(ctx, "", append(args, "-o", "json")...)
-	if err != nil {
-		return err
-	}
-	if err := json.Unmarshal(output, result); err != nil {
-		return fmt.Errorf("decode the output of bulkhead %s: %w", args[0], err)
-	}
-	return nil
 }

@@ -22,19 +22,19 @@ type listedObject struct {
 // seedDemoTenants creates the demo tenants if the cluster is empty, and writes dev.env.
 func (c *localCluster) seedDemoTenants(ctx context.Context) error {
 	var objects []listedObject
-	if err := c.runCLIJSON(ctx, &objects, "get", "all"); err != nil {
+	if err := c.cli.decode(ctx, &objects, "get", "all"); err != nil {
 		return err
 	}
 	if len(objects) == 0 {
-		if _, err := c.runCLI(ctx, demoTenantsYAML, "apply", "-f", "-"); err != nil {
+		if _, err := c.cli(ctx, demoTenantsYAML, "apply", "-f", "-"); err != nil {
 			return fmt.Errorf("set up the demo tenants: %w", err)
 		}
-		if err := c.runCLIJSON(ctx, &objects, "get", "all"); err != nil {
+		if err := c.cli.decode(ctx, &objects, "get", "all"); err != nil {
 			return err
 		}
 	}
 	var existingKeys []wire.Key
-	if err := c.runCLIJSON(ctx, &existingKeys, "key", "list"); err != nil {
+	if err := c.cli.decode(ctx, &existingKeys, "key", "list"); err != nil {
 		return err
 	}
 
@@ -78,30 +78,31 @@ func hasDemoAccount(objects []listedObject, key demoKey) bool {
 // createKey creates a demo key and returns its secret.
 func (c *localCluster) createKey(ctx context.Context, key demoKey) (string, error) {
 	var created wire.KeyCreated
-	err := c.runCLIJSON(ctx, &created, "key", "create",
+	err := c.cli.decode(ctx, &created, "key", "create",
 		"--tenant", string(key.tenant), "--project", key.project, "--env", key.environment, "--service-account", key.account)
 	return created.Key, err
 }
 
-// printBanner prints the nodes' addresses and how to get started. Information that cannot be fetched from the
-// cluster is left out.
-func (c *localCluster) printBanner(ctx context.Context) {
+// printBanner prints the nodes' addresses, sets up the providers from the environment, and prints how to get started.
+// Information that cannot be fetched from the cluster is left out.
+func (c *localCluster) printBanner(ctx context.Context, opts Options) {
 	for _, node := range c.nodes {
-		fmt.Fprintf(c.out, "bulkhead dev: %s: data plane %s/v1, admin %s, pid in %s\n",
+		fmt.Fprintf(c.out, "bulkhead dev: %s: inference API %s/v1, admin API %s, pid in %s\n",
 			node.id, localURL(node.dataAddr), localURL(node.adminAddr), node.pidFile())
 	}
 	var console wire.ConsoleLink
-	if err := c.runCLIJSON(ctx, &console, "console"); err == nil {
+	if err := c.cli.decode(ctx, &console, "console"); err == nil {
 		printConsoleLink(c.out, console.Link)
 	}
 
 	var checks []doctor.Check
-	_ = c.runCLIJSON(ctx, &checks, "doctor", "--config", c.nodes[0].configFile())
+	_ = c.cli.decode(ctx, &checks, "doctor", "--config", c.nodes[0].configFile())
 	var layers []control.Layer
 	for _, check := range checks {
 		if slices.Contains(configs.Layers(), check.Layer) {
 			layers = append(layers, control.Layer{Name: check.Layer, On: check.On, Detail: check.Detail})
 		}
 	}
-	printGettingStarted(c.out, layers, c.dataDir)
+	printIsolation(c.out, layers)
+	printGettingStarted(opts, setUpProviders(ctx, c.cli, opts))
 }

@@ -170,7 +170,7 @@ func TestDevClusterWritesEnvFileAndStopsItsNodesOnExit(t *testing.T) {
 	dataDir := t.TempDir()
 	t.Setenv(fakeProgramStateDirEnvVar, t.TempDir())
 	banner, stop := startThreeNodes(t, dataDir)
-	if !strings.Contains(banner, "unavailable on this host: cgroup (not here)") {
+	if !strings.Contains(banner, "unavailable: cgroup (not here)") {
 		t.Errorf("the banner does not name the missing layer:\n%s", banner)
 	}
 

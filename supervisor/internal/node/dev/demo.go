@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/daemon"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/demo"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
@@ -116,7 +117,7 @@ func presentDemo(ctx context.Context, opts Options, node *daemon.Node, env nodeE
 	}
 	printAddresses(opts, node, env)
 	replicated := node.Cluster().State()
-	demo.PrintTour(opts.Out, replicated.View(), shellQuote(filepath.Join(opts.Data, "dev.env")), shellQuote(os.Args[0]))
+	demo.PrintTour(opts.Out, replicated.View(), output.ShellQuote(filepath.Join(opts.Data, "dev.env")), output.ShellQuote(os.Args[0]))
 
 	traffic := demo.Traffic{URL: env.dataURL, Keys: env.keys, State: replicated, Workers: node.Tenants(), Out: opts.Out}
 	traffic.Run(ctx)

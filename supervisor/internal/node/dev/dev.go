@@ -2,7 +2,8 @@
 // configuration.
 //
 // It starts a node in this process, or several nodes as child processes, creates the demo tenants
-// acme and globex with API keys, and writes addresses and keys to DATA/dev.env for shells. The data
+// acme and globex with API keys, and writes addresses and keys to DATA/dev.env for shells. It also
+// sets up the providers whose API keys are in the environment; see providers.go. The data
 // directory, keys included, is reused at the next start. The nodes are ordinary ones, and a cluster
 // is set up with the commands that operators use, so dev has no behavior of its own to maintain.
 package dev
@@ -37,6 +38,9 @@ type Options struct {
 	Demo        bool      // run the simulated company of package demo instead of acme and globex; only for a single node
 	Version     string    // version of the build
 	Out         io.Writer // receives the startup banner and the demo's commentary
+
+	// Getenv looks up provider API keys. If it is nil, no provider is set up from the environment. The demo never calls it.
+	Getenv func(name string) string
 }
 
 // Run runs the development nodes until ctx ends. When it returns, all its processes have exited.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -36,7 +37,16 @@ func runSingleNode(ctx context.Context, opts Options) error {
 	}
 
 	printAddresses(opts, node, env)
-	printGettingStarted(opts.Out, node.SandboxLayers(), opts.Data)
+	printIsolation(opts.Out, node.SandboxLayers())
+
+	// Providers are set up through the admin API, whose port queues connections until the node runs.
+	var setup sync.WaitGroup
+	defer setup.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	setup.Go(func() {
+		printGettingStarted(opts, setUpProviders(ctx, newAdminCLI(env.adminURL, env.token), opts))
+	})
 	return node.Run(ctx)
 }
 
@@ -88,7 +98,7 @@ func writeNodeEnvFile(ctx context.Context, node *daemon.Node, dataDir string, ke
 
 // printAddresses prints where the node listens and stores its data, and a link to its console.
 func printAddresses(opts Options, node *daemon.Node, env nodeEnv) {
-	fmt.Fprintf(opts.Out, "bulkhead dev: data plane %s/v1, admin %s, data in %s\n", env.dataURL, env.adminURL, opts.Data)
+	fmt.Fprintf(opts.Out, "bulkhead dev: inference API %s/v1, admin API %s, data in %s\n", env.dataURL, env.adminURL, opts.Data)
 	printConsoleLink(opts.Out, env.adminURL+node.NewConsoleLink("dev", env.token))
 }
 
