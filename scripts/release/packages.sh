@@ -122,7 +122,7 @@ echo "packages: the image serves requests with Docker's seccomp profile"
 profile=$(go mod download -json github.com/moby/profiles/seccomp@v0.3.0 | jq -r .Dir)/default.json
 podman load -q -i "$dist"/*.oci.tar
 start --security-opt "seccomp=$profile" --pull never localhost/bulkhead
-printed_isolation() { podman logs node | grep 'are isolated by'; }
+printed_isolation() { podman logs node | grep 'Tenant isolation:'; }
 await printed_isolation
 printed_isolation
 key=$(sed -n 's/^ACME_PROD_KEY=//p' "/proc/$pid/root/data/dev.env")

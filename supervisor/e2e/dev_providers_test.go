@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // startDevNodeWithFakeKey starts bulkhead dev in an environment whose only provider key is a fake one. The tests that
@@ -26,8 +24,11 @@ func startDevNodeWithFakeKey(t *testing.T, flags ...string) *node {
 
 func TestDevSetsUpAProviderFromTheEnvironment(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range []string{"1", "3"}[:testbed.Scale(1, 2)] {
+	for _, nodes := range []string{"1", "3"} {
 		t.Run(nodes+" nodes", func(t *testing.T) {
+			if testing.Short() && nodes != "1" {
+				t.Skip("starts a cluster")
+			}
 			n := startDevNodeWithFakeKey(t, "--nodes", nodes, "--ignore-provider-keys=false")
 			if models := n.mustRun("", "models", "--tenant", "acme"); !strings.Contains(models, "gpt-4o-mini") {
 				t.Errorf("the provider's models are missing:\n%s", models)

@@ -213,9 +213,7 @@ func (a *app) printApplyResult(result wire.Applied) error {
 	if err != nil {
 		return err
 	}
-	for _, w := range result.Warnings {
-		fmt.Fprintln(a.streams.Err, "bulkhead: warning: "+output.Printable(w))
-	}
+	a.printWarnings(result.Warnings)
 	t := output.NewTable("action", "kind", "tenant", "project", "name")
 	for _, part := range []struct {
 		action string

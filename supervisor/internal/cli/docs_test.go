@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var updateGolden = flag.Bool("update", false, "regenerate docs/reference/manifests.md")
+var updateGolden = flag.Bool("update", false, "regenerate the generated pages in docs/reference")
 
 // userDocs returns the content of the user documentation, by path.
 func userDocs(t *testing.T) map[string]string {

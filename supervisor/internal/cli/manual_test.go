@@ -25,7 +25,7 @@ func runOffline(t *testing.T, args ...string) string {
 func TestEveryCommandHasValidExample(t *testing.T) {
 	t.Parallel()
 	for _, c := range allCommands((&app{}).rootCommand()) {
-		if !c.HasSubCommands() && !strings.Contains(c.UsageString(), "Examples:\n  "+c.CommandPath()) {
+		if !strings.Contains(c.UsageString(), "Examples:\n  "+c.CommandPath()) {
 			t.Errorf("%s has no example in examples.txt", c.CommandPath())
 		}
 	}

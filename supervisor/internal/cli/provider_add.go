@@ -109,6 +109,7 @@ func (p *providerAddition) run(cmd *cobra.Command) error {
 	if err := p.sealCredential(ctx, api); err != nil {
 		return err
 	}
+	before, _ := api.ListAvailableModels(ctx, string(p.ref.Tenant)) // Apply reports an unknown tenant or a lack of permission.
 	result, err := applyIfAccepted(ctx, api, objects, p.dryRun, p.rejectUnrequestedChanges)
 	if err != nil {
 		return err
@@ -116,7 +117,7 @@ func (p *providerAddition) run(cmd *cobra.Command) error {
 	if p.dryRun {
 		return p.printApplyResult(result)
 	}
-	return p.printResult(ctx, api, result)
+	return p.printResult(ctx, api, result, before)
 }
 
 // buildObjects validates the flags and returns the provider, followed by the routes for its discovered models.

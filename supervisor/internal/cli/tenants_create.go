@@ -178,7 +178,8 @@ func (t *tenantCreation) createAndPrintFirstKey(ctx context.Context, api *client
 	fmt.Fprintf(&text, "%s\n\n", t.describeBudgets())
 	fmt.Fprintf(&text, "API key %s for prod. It is shown only once:\n\n", created.ID)
 	fmt.Fprintf(&text, "  export OPENAI_BASE_URL=%s\n  export OPENAI_API_KEY=%s\n\n", created.BaseURL, created.Key)
-	if model := exampleModelOf(ctx, api, t.name); model != "" {
+	available, _ := api.ListAvailableModels(ctx, t.name) // A failure must not keep the key from being shown.
+	if model := exampleModel(available.Models); model != "" {
 		fmt.Fprintf(&text, "Try it:\n\n  %s\n", output.ChatCurl("$OPENAI_BASE_URL", "$OPENAI_API_KEY", model))
 	} else {
 		fmt.Fprintf(&text, "No model is available yet. Add a provider: %s\n", addProviderHint)
