@@ -224,7 +224,7 @@ func (p *providerAddition) discoverModels(ctx context.Context) ([]manifest.Objec
 	}
 	apiKey := ""
 	if p.spec.Credential != nil {
-		secret, err := p.readSecret(p.spec.Credential)
+		secret, err := p.readSecret(&p.spec)
 		if err != nil {
 			return nil, err
 		}
@@ -256,7 +256,7 @@ func (p *providerAddition) sealCredential(ctx context.Context, api *client.Clien
 	if p.spec.Credential == nil {
 		return nil
 	}
-	secret, err := p.readSecret(p.spec.Credential)
+	secret, err := p.readSecret(&p.spec)
 	if err != nil {
 		return fmt.Errorf("read the credential: %w", err)
 	}

@@ -164,7 +164,7 @@ func modelSummaryTable(models []wire.AvailableModel) output.Table {
 	return t
 }
 
-func isUnpriced(m wire.AvailableModel) bool { return m.PriceSource == "unpriced" }
+func isUnpriced(m wire.AvailableModel) bool { return m.PriceSource == wire.PriceUnpriced }
 
 // exampleModel returns the model to use in a chat request that should work at once, or "" if there is none. It prefers a
 // preset's default model, and then one that has a price.
