@@ -13,7 +13,8 @@ func (a *app) alertsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "alerts", Short: "List budget and usage alerts, newest first", Args: noArgsOrList,
 		Long: "List the alerts of the last 40 days, newest first. A rule fires at most once a day per subject, or once a month\n" +
-			"for a monthly budget. An AlertRule object sends alerts by email, chat or webhook.\n\nRules:\n" + a.daemonEntryPoints.AlertRules,
+			"for a monthly budget. An AlertRule object sends alerts by email, chat or webhook.\n\n" +
+			"Rules:\n" + a.daemonEntryPoints.AlertRules,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			api, err := a.newClient()
 			if err != nil {
@@ -32,7 +33,8 @@ func (a *app) alertsCommand() *cobra.Command {
 	}
 	c.PersistentFlags().StringVar(&tenant, "tenant", "", "show only this tenant")
 	c.AddCommand(&cobra.Command{
-		Use: "ack ID --tenant TENANT --reason TEXT", Short: "Acknowledge an alert and lift the limits that it imposed", Args: exactArgs("ID"),
+		Use: "ack ID --tenant TENANT --reason TEXT", Short: "Acknowledge an alert and lift the limits that it imposed",
+		Args: exactArgs("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := requireFlags(cmd, "tenant", "reason"); err != nil {
 				return err

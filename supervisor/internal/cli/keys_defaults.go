@@ -51,7 +51,7 @@ func completeKeyScope(ctx context.Context, api *client.Client, key *wire.CreateK
 	}
 	project, ok := projects[key.Project]
 	if !ok {
-		return fmt.Errorf("project %q of tenant %q was not found; see bulkhead list projects --tenant %s", key.Project, key.Tenant, key.Tenant)
+		return fmt.Errorf("project %q of tenant %q was not found; see bulkhead list projects --tenant %[2]s", key.Project, key.Tenant)
 	}
 
 	problems := []string{

@@ -106,7 +106,8 @@ func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant st
 	}
 	for _, k := range keys {
 		if k.RevokedAt.IsZero() {
-			fmt.Fprintf(a.streams.Err, "bulkhead: %s was not revoked because it belongs to service account %s. If %s knew the key, rotate it.\n",
+			fmt.Fprintf(a.streams.Err,
+				"bulkhead: %s was not revoked because it belongs to service account %s. If %s knew the key, rotate it.\n",
 				k.ID, k.ServiceAccount, selector.Owner)
 		}
 	}

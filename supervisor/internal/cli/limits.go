@@ -92,7 +92,8 @@ func (a *app) printLimits(list []control.LimitStatus) error {
 			scope = append(scope[:maxScopeLength-1], '…')
 		}
 		used, reserved, remaining := formatLimitAmounts(&c)
-		t.Add(string(scope), c.Limit, c.Max, used, reserved, remaining, fmt.Sprintf("%.0f%%", 100*c.Utilization), formatTimeUntil(c.ResetsAt))
+		percent := fmt.Sprintf("%.0f%%", 100*c.Utilization)
+		t.Add(string(scope), c.Limit, c.Max, used, reserved, remaining, percent, formatTimeUntil(c.ResetsAt))
 	}
 	return a.print(t, nil)
 }

@@ -106,9 +106,10 @@ func (a *app) kindCommands(kind manifest.Kind) []*cobra.Command {
 	}
 	commands := []*cobra.Command{
 		{Use: "list", Short: "List the " + string(kind) + " objects", Args: noArgs, RunE: show},
-		{Use: "get [NAME]", Short: "Show one " + string(kind) + " object; -o yaml prints its manifest", Args: optionalArg("NAME"), RunE: show},
+		{Use: "get [NAME]", Short: "Show one " + string(kind) + " object", Args: optionalArg("NAME"), RunE: show},
 		{
-			Use: "delete NAME", Short: "Delete one " + string(kind) + " object", Args: exactArgs("NAME"), SuggestFor: []string{"remove", "rm"},
+			Use: "delete NAME", Short: "Delete one " + string(kind) + " object", Args: exactArgs("NAME"),
+			SuggestFor: []string{"remove", "rm"},
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return a.deleteObject(cmd.Context(), kind, scope, args[0])
 			},

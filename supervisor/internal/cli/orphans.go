@@ -26,7 +26,8 @@ func (a *app) printUnusedResources(cmd *cobra.Command, tenant, owner string, unu
 		return err
 	}
 
-	t := output.NewTable("kind", "tenant", "project", "env", "name", "owner", "label", "reason", "detail", "action", "created_at", "last_used")
+	t := output.NewTable("kind", "tenant", "project", "env", "name", "owner", "label",
+		"reason", "detail", "action", "created_at", "last_used")
 	for _, o := range list.Orphans {
 		t.Add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason,
 			o.Explanation, o.Remedy, formatTime(o.CreatedAt), formatTime(o.LastUsed))

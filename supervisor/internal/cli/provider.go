@@ -18,7 +18,8 @@ func (a *app) providerCommand() *cobra.Command {
 	presets := &cobra.Command{
 		Use: "presets [NAME]", Short: "List the built-in provider presets, or show one in detail", Args: optionalArg("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			t, all := output.NewTable("name", "title", "adapter", "base_url", "key_env", "models", "catalog_date", "note"), providers.Presets()
+			t := output.NewTable("name", "title", "adapter", "base_url", "key_env", "models", "catalog_date", "note")
+			all := providers.Presets()
 			if len(args) > 0 {
 				all = slices.DeleteFunc(all, func(p providers.Preset) bool { return p.Name != args[0] })
 				if a.outputFlag == "" {

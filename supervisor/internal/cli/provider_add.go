@@ -63,10 +63,12 @@ func (a *app) providerAddCommand() *cobra.Command {
 	f.StringVar(&p.spec.Preset, "preset", "", "built-in preset, such as openai, anthropic or ollama (default: NAME, if that is a preset)")
 	f.StringVar(&p.credential.Env, "key-env", "", "name of the environment variable that holds the provider's API key")
 	f.StringVar(&p.credential.File, "key-file", "", "file that holds the provider's API key or other credential")
-	f.StringVar(&p.spec.BaseURL, "base-url", "", "base URL of the provider's API, such as http://127.0.0.1:11434/v1 (default: the preset's)")
+	f.StringVar(&p.spec.BaseURL, "base-url", "",
+		"base URL of the provider's API, such as http://127.0.0.1:11434/v1 (default: the preset's)")
 	f.BoolVar(&p.spec.AllowPrivate, "allow-private", false, "allow a loopback or private address")
 	f.StringVar((*string)(&p.ref.Tenant), "tenant", "", "add the provider for this tenant only (default: all tenants)")
-	f.StringSliceVar(&p.spec.Models, "models", nil, "comma-separated models to offer (default: the preset's, or those that the server lists)")
+	f.StringSliceVar(&p.spec.Models, "models", nil,
+		"comma-separated models to offer (default: the preset's, or those that the server lists)")
 	f.BoolVar(&p.spec.Free, "free", false, "declare that the models cost nothing (default: true for a private address without a key)")
 	f.StringVar(&p.spec.Hosting, "hosting", "", "own declares that the server runs on your infrastructure")
 	f.StringVar(&p.spec.Adapter, "adapter", "", "anthropic, bedrock, gemini, openai or a plugin (default: the preset's, or openai)")
@@ -148,7 +150,8 @@ func (p *providerAddition) buildObjects(cmd *cobra.Command) ([]manifest.Object, 
 
 	routes, err := p.discoverModels(cmd.Context())
 	if err != nil {
-		return nil, fmt.Errorf("discover the models of provider %s: %w\n  to skip discovery, name the models with --models", p.ref.Name, err)
+		return nil, fmt.Errorf("discover the models of provider %s: %w\n  to skip discovery, name the models with --models",
+			p.ref.Name, err)
 	}
 	objects = append(objects, routes...)
 	return objects, checkGeneratedObjects(cmd, objects)

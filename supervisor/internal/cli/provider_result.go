@@ -30,7 +30,7 @@ type addedProvider struct {
 	wire.AvailableModels
 }
 
-// printResult prints what was set up. before holds the models that clients could call before the change.
+// printResult prints the provider and its models. before holds the models that clients could call before the change.
 func (p *providerAddition) printResult(ctx context.Context, api *client.Client, applied wire.Applied, before wire.AvailableModels) error {
 	after, err := api.ListAvailableModels(ctx, string(p.ref.Tenant))
 	if err != nil {
@@ -139,7 +139,7 @@ func (p *providerAddition) describePrices(added *addedProvider, tenantFlag strin
 
 	switch {
 	case added.Free && p.spec.SelfHosted():
-		text.WriteString("The provider is declared free and self-hosted. To charge for its models, use --free=false and bulkhead prices set.\n")
+		text.WriteString("The provider is declared free and self-hosted; --free=false opts out.\n")
 	case added.Free:
 		text.WriteString("The provider is declared free.\n")
 	case usesCatalog:

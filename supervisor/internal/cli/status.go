@@ -19,7 +19,7 @@ import (
 // maxAlertsInStatus is the number of alerts that bulkhead status prints.
 const maxAlertsInStatus = 3
 
-// statusReport is the JSON and YAML output of bulkhead status. It covers what the caller may see.
+// statusReport is the JSON and YAML output of bulkhead status. It covers only the objects that the caller may see.
 type statusReport struct {
 	Healthy  bool                `json:"healthy"`           // Problems is empty
 	Problems []string            `json:"problems"`          // reasons why the cluster is not healthy
@@ -30,7 +30,7 @@ type statusReport struct {
 	Providers []string        `json:"providers"` // a tenant's own are TENANT/NAME
 	Models    int             `json:"models"`    // number of model names that the platform, or the caller's only tenant, offers
 	Today     []wire.Spending `json:"today"`     // one entry per currency
-	Alerts    []wire.Alert    `json:"alerts"`    // today's alerts that nobody has acknowledged, newest first
+	Alerts    []wire.Alert    `json:"alerts"`    // today's unacknowledged alerts, newest first
 }
 
 func (a *app) statusCommand() *cobra.Command {

@@ -42,7 +42,7 @@ type listedModel struct {
 	ContextLength int64  `json:"context_length"` // OpenRouter and Together AI
 	ContextWindow int64  `json:"context_window"` // Groq
 	Meta          struct {
-		// Context is what llama.cpp allows per request. Its n_ctx_train is not used, because that can be far larger.
+		// Context is the limit per request of llama.cpp. The field n_ctx_train is not used, because that can be far larger.
 		Context int64 `json:"n_ctx"`
 	} `json:"meta"`
 }
@@ -102,7 +102,7 @@ func fetch(ctx context.Context, url, apiKey string) ([]byte, error) {
 	defer resp.Body.Close()
 
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("GET %s returned %d %s; %s", url, resp.StatusCode, http.StatusText(resp.StatusCode), adviceFor(resp.StatusCode))
+		return nil, fmt.Errorf("GET %s returned status %d; %s", url, resp.StatusCode, adviceFor(resp.StatusCode))
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
@@ -111,7 +111,7 @@ func fetch(ctx context.Context, url, apiKey string) ([]byte, error) {
 	return body, nil
 }
 
-// adviceFor returns what to do about an HTTP status other than 200.
+// adviceFor returns the remedy for an HTTP status other than 200.
 func adviceFor(status int) string {
 	switch {
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:

@@ -54,7 +54,8 @@ func printIsolation(out io.Writer, layers []control.Layer) {
 // printGettingStarted prints the commands for a first request to model, or to the echo model if that is empty.
 func printGettingStarted(opts Options, model string) {
 	request := output.ChatCurl("$BULKHEAD_URL/v1", "$ACME_PROD_KEY", cmp.Or(model, "echo"))
-	fmt.Fprintf(opts.Out, gettingStartedFormat, output.ShellQuote(filepath.Join(opts.Data, "dev.env")), request, output.ShellQuote(os.Args[0]))
+	envFile := filepath.Join(opts.Data, "dev.env")
+	fmt.Fprintf(opts.Out, gettingStartedFormat, output.ShellQuote(envFile), request, output.ShellQuote(os.Args[0]))
 }
 
 // summarizeSandboxLayers returns the names of the active layers, and those of the inactive layers with the

@@ -30,7 +30,7 @@ type providerSetup struct {
 	out     io.Writer
 }
 
-// setUpProviders makes the managed providers match the keys in the environment, and prints what it has done. It returns
+// setUpProviders makes the managed providers match the keys in the environment, and prints the changes. It returns
 // the default model of the first provider, or "" if there is none. A failure is only printed, because the nodes are
 // useful without providers.
 func setUpProviders(ctx context.Context, cli adminCLI, opts Options) (exampleModel string) {

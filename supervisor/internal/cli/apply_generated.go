@@ -18,8 +18,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// This file has what provider add and tenant create share. Both generate manifests from their flags and apply them.
-
+// dryRunFlagHelp describes --dry-run for the commands that generate manifests from their flags.
 const dryRunFlagHelp = "print the plan without applying it; with -o yaml, print the manifests without contacting the node"
 
 // checkGeneratedObjects validates objects that were built from the flags of cmd. Its usage error lists every problem
