@@ -12,7 +12,7 @@ import (
 func TestWhoamiShowsRolesAndOperations(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
-	if out := s.mustRun("whoami"); !strings.Contains(out, "platform-admin") || !strings.Contains(out, "allowed: sign-in, whoami, list-objects") {
+	if out := s.mustRun("whoami"); !strings.Contains(out, "platform-admin") || !strings.Contains(out, "Permissions: sign-in, whoami") {
 		t.Errorf("whoami:\n%s", out)
 	}
 	var who struct{ Method string }
@@ -47,8 +47,8 @@ func TestLogAccessGrantCanBeCreatedListedAndRevoked(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "--to is required", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
 	s.mustFail(cli.ExitUsage, "up to 720h", "grant", "create", "--tenant", "acme",
 		"--to", "a@b.example", "--reason", "x", "--expires-in", "721h")
-	s.mustFail(cli.ExitFailure, `no tenant "ghost"`, "grant", "list", "--tenant", "ghost")
-	s.mustFail(cli.ExitFailure, "no grant", "grant", "revoke", "--tenant", "acme", "grant_none")
+	s.mustFail(cli.ExitFailure, `"ghost" was not found`, "grant", "list", "--tenant", "ghost")
+	s.mustFail(cli.ExitFailure, "was not found", "grant", "revoke", "--tenant", "acme", "grant_none")
 	s.mustFail(cli.ExitUsage, "a subcommand is required: create, list, revoke", "grant")
 }
 

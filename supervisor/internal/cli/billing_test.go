@@ -87,7 +87,7 @@ func checkInvoiceReconciliation(t *testing.T, s *shell) {
 			t.Errorf("charged %s: %v\n%s", cost, err, text)
 		}
 	}
-	s.mustFail(cli.ExitFailure, "unknown provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
+	s.mustFail(cli.ExitFailure, "unknown provider azure; see bulkhead provider list", "reconcile", "azure", invoice("0.002000"))
 	s.mustFail(cli.ExitFailure, `Tenant "amce" was not found`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
 	s.mustFail(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
 	for _, provider := range []string{"openai", "unused"} {

@@ -187,7 +187,7 @@ func TestApplyErrorsNameFileAndLine(t *testing.T) {
 		{"weak secret", "---\n",
 			"---\nkind: AlertRule\nmetadata: {name: w}\n" +
 				"spec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n",
-			"spec.credential: is not a Standard Webhooks secret"},
+			"UPSTREAM_KEY is not a Standard Webhooks secret"},
 	}
 	for _, tt := range tests {
 		path := s.tempFile("acme.yaml", strings.Replace(acmeManifest, tt.from, tt.to, 1))
@@ -320,7 +320,7 @@ func TestPluginCanBeAddedListedAndRemoved(t *testing.T) {
 	s.mustFail(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", s.tempFile("script", "#!/bin/sh\n"))
 	large := s.tempFile("large", strings.Repeat("no binary", 2<<20)) // larger than the socket buffers
 	s.mustFail(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", large)
-	s.mustFail(cli.ExitFailure, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
+	s.mustFail(cli.ExitFailure, "use 1 to 63", "plugin", "add", "Bad Name", large)
 	s.mustFail(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
 	s.mustFail(cli.ExitFailure, "is not a regular file", "plugin", "add", "x", t.TempDir())
 	s.mustRun("plugin", "remove", "special")

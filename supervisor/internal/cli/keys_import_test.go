@@ -55,7 +55,7 @@ func TestImportedKeysExpireAndCanBeRotated(t *testing.T) {
 	if out := s.mustRun("key", "rotations"); strings.Count(out, "\n") != 2 || strings.Contains(out, string(first.ID)) {
 		t.Errorf("rotations after one key was rotated:\n%s", out)
 	}
-	s.mustFail(cli.ExitFailure, "maximum key lifetime here is 2160h", "key", "import",
+	s.mustFail(cli.ExitFailure, "maximum key lifetime of 2160h", "key", "import",
 		s.tempFile("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
 	s.mustFail(cli.ExitFailure, "object 1: the key has no hash", "key", "import", s.tempFile("bare.json", `{"tenant":"acme"}`))
 	s.mustFail(cli.ExitFailure, "only service keys can be imported", "key", "import",

@@ -58,7 +58,7 @@ func TestAPIKeyCanBeRetrievedFromItsOneTimeLinkOnlyOnce(t *testing.T) {
 		t.Errorf("unwrapped: %v", got)
 	}
 	s.env["BULKHEAD_ADDR"] = addr
-	s.mustFail(cli.ExitFailure, "used already", "key", "unwrap", token)
+	s.mustFail(cli.ExitFailure, "already used", "key", "unwrap", token)
 	s.mustFail(cli.ExitFailure, "the link is not valid", "key", "unwrap", "bhl_nonsense")
 	s.mustFail(cli.ExitUsage, "no token", "key", "unwrap", " ")
 }
@@ -124,7 +124,7 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	for terminal, want := range map[bool]int{false: cli.ExitUsage, true: cli.ExitFailure} {
 		s.isTerminal, s.stdin = terminal, "n\n"
 		if status, _, errs := s.run(revoke...); status != want || !strings.Contains(errs, personal) ||
-			!strings.Contains(errs, "nothing was done") {
+			!strings.Contains(errs, "nothing was changed") {
 			t.Errorf("on a terminal %v: exit %d: %s", terminal, status, errs)
 		}
 	}
@@ -138,7 +138,7 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	}
 	status, out, errs := s.run(append(revoke, "--yes")...)
 	if status != cli.ExitOK || strings.Count(out, "\n") != 3 ||
-		!strings.Contains(errs, "kept "+service) || live(personal) || !live(service) {
+		!strings.Contains(errs, service+" was not revoked") || live(personal) || !live(service) {
 		t.Errorf("revoked:\n%s%s", out, errs)
 	}
 	left := s.mustRun("get", "orphans", "--owner", "dev@acme.example", "-o", "csv")
@@ -202,7 +202,7 @@ func TestUnusedAndOwnerlessObjectsAreListedWithSuggestedFix(t *testing.T) {
 	}
 	out := s.mustRun("get", "orphans", "--unused-days", "0")
 	for _, want := range []string{"bot", "bulkhead delete ServiceAccount bot --tenant acme --project web",
-		"not checked: whether an owner still works here"} {
+		"not checked: whether an owner has left"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("want %q in\n%s", want, out)
 		}

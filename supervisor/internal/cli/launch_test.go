@@ -370,7 +370,7 @@ func TestLaunchCheckReportsEachInjectedMisconfigurationOrGatewayBug(t *testing.T
 		"one owner": {desired: strings.ReplaceAll(productionReadyTeamsManifest, "dev@acme.example", "owner@acme.example"),
 			check: "owners separated", why: "is the only owner"},
 		"shared owner": {desired: strings.ReplaceAll(productionReadyTeamsManifest, "dev@globex.example", "dev@acme.example"),
-			check: "owners separated", why: "owns keys or service accounts of several teams"},
+			check: "owners separated", why: "owns keys or service accounts of several projects"},
 		"shared account": {create: []string{"--env", "prod", "--service-account", "bot-test"},
 			check: "keys separated", why: "bot-test has keys in"},
 		"endless": {create: []string{"--env", "test", "--service-account", "bot-test"},
@@ -423,7 +423,8 @@ func TestLaunchCheckSendsNoRequestsUntilUserConfirms(t *testing.T) {
 	t.Parallel()
 	s, d := startLaunchCheckFixture(t, productionReadyTeamsManifest)
 	s.isTerminal = true
-	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
+	const want = "nothing was changed"
+	for _, answer := range []string{"n\n", "\n", ""} {
 		s.stdin = answer
 		if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitFailure ||
 			out != "" || !strings.Contains(errs, "Continue? [y/N]") || !strings.Contains(errs, want) {
@@ -460,7 +461,7 @@ func TestLaunchCheckReportsMissingTeamAndMissingGateway(t *testing.T) {
 	s, d := startLaunchCheckFixture(t, productionReadyTeamsManifest)
 	status, found, _ := s.runLaunchCheck("--team", "acme/nothing", "--team", "ghost/web")
 	if status != cli.ExitFailure || len(found) < 2 || len(found) > 3 || !strings.Contains(found[0].Why, "no project nothing") ||
-		!strings.Contains(found[1].Why, "no tenant ghost") {
+		!strings.Contains(found[1].Why, "tenant ghost was not found") {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	dead := httptest.NewServer(nil)

@@ -40,7 +40,7 @@ func TestSavedCLIContextSuppliesServerAddressAndToken(t *testing.T) {
 	delete(s.env, "BULKHEAD_TOKEN_FILE")
 	s.mustRun("context", "remove", "prod")
 	s.mustFail(cli.ExitUsage, "no admin token", "get", "all")
-	s.mustFail(cli.ExitFailure, "no context", "context", "use", "prod")
+	s.mustFail(cli.ExitFailure, "was not found", "context", "use", "prod")
 	s.mustFail(cli.ExitUsage, "no admin address", "context", "add", "x")
 	s.mustFail(cli.ExitUsage, "a name may contain only", "context", "add", "../x", "--addr", f.URL)
 }
@@ -87,7 +87,7 @@ func TestMistypedCommandsAndArgumentsGetDidYouMeanSuggestions(t *testing.T) {
 	t.Parallel()
 	s, _ := startNode(t)
 	for args, want := range map[string]string{
-		"kye list": "did you mean bulkhead key", "key lst": "did you mean bulkhead key list?",
+		"kye list": "did you mean bulkhead key", "key lst": "bulkhead key list?",
 		"init": "did you mean bulkhead dev or bulkhead cluster init?", "drain n1 --wait": "did you mean bulkhead cluster drain?",
 		"route create fast": "run bulkhead apply -f FILE", "delete key key_1": "use bulkhead key revoke",
 		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean --file configs/acme.yaml?",
