@@ -21,7 +21,7 @@ spec: {currency: USD, prices: [{provider: openai, model: gpt-5, per: 1000, input
 ---
 {kind: Route, metadata: {name: new}, spec: {targets: [{provider: openai, model: unknown}, {provider: local, model: qwen3}]}}
 ---
-{kind: Tenant, metadata: {name: acme}, spec: {owner: o@acme.example, cost_center: CC-1}}
+{kind: Tenant, metadata: {name: acme}, spec: {owner: o@acme.example, cost_center: CC-1, limits: {concurrency: 8}}}
 ---
 {kind: Provider, metadata: {name: own, tenant: acme}, spec: {preset: anthropic}}
 ---
