@@ -60,11 +60,11 @@ func Check(objects []Object) []Problem {
 
 // referenceChecker collects the problems found while the references within a set of objects are checked.
 type referenceChecker struct {
-	knownRefs      map[Ref]bool          // objects that may be referred to; a provider's models count as Routes
-	providerNames  map[string]bool       // names of the providers and hosted models of all tenants and the platform
-	currency       string                // the billing currency
-	firstPriceBook map[ownedModel]string // see indexPricedModels
-	problems       []Problem
+	knownRefs         map[Ref]bool            // objects that may be referred to; a provider's models count as Routes
+	providerNames     map[string]bool         // names of the providers and hosted models of all tenants and the platform
+	currency          string                  // the billing currency
+	priceBooksByModel map[ownedModel][]string // see indexPricedModels
+	problems          []Problem
 
 	// offersPresetModels holds the tenants ("" is the platform) with a provider that offers the models of its preset.
 	offersPresetModels map[bulkhead.TenantID]bool
@@ -79,7 +79,7 @@ func (c *referenceChecker) addProblem(ref Ref, field, reason string) {
 // them.
 func (c *referenceChecker) buildIndex(objects []Object) {
 	c.currency = BillingCurrency(objects)
-	c.firstPriceBook = indexPricedModels(objects)
+	c.priceBooksByModel = indexPricedModels(objects)
 	c.providerNames = map[string]bool{}
 	c.offersPresetModels = map[bulkhead.TenantID]bool{}
 	for _, o := range objects {

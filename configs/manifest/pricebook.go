@@ -193,11 +193,11 @@ func (b *PriceBook) checkConflicts(c *referenceChecker, from Ref) {
 		return
 	}
 	for i, p := range b.Prices {
-		first := c.firstPriceBook[ownedModel{from.Tenant, p.Provider, p.Model}]
-		if first != from.Name {
+		books := c.priceBooksByModel[ownedModel{from.Tenant, p.Provider, p.Model}]
+		if other := slices.IndexFunc(books, func(name string) bool { return name != from.Name }); other >= 0 {
 			c.addProblem(from, fmt.Sprintf("spec.prices[%d]", i), fmt.Sprintf(
-				`%s/%s is already priced by price book %q; remove one of the prices, or override it in the price book "default"`,
-				p.Provider, p.Model, first))
+				`%s/%s is also priced by price book %q; remove one of the prices, or override it in the price book "default"`,
+				p.Provider, p.Model, books[other]))
 		}
 	}
 }
@@ -208,16 +208,17 @@ type ownedModel struct {
 	provider, model string
 }
 
-// indexPricedModels returns, for each model that a price book not named default prices, the name of the first such book.
-func indexPricedModels(objects []Object) map[ownedModel]string {
-	first := map[ownedModel]string{}
-	for _, object := range slices.Backward(PriceBooksByPrecedence(objects)) {
+// indexPricedModels returns, for each model, the sorted names of the price books that price it, except for default.
+func indexPricedModels(objects []Object) map[ownedModel][]string {
+	books := map[ownedModel][]string{}
+	for _, object := range PriceBooksByPrecedence(objects) {
 		if object.Name == DefaultPriceBook {
 			continue
 		}
 		for _, p := range object.Spec.(*PriceBook).Prices {
-			first[ownedModel{object.Tenant, p.Provider, p.Model}] = object.Name
+			model := ownedModel{object.Tenant, p.Provider, p.Model}
+			books[model] = append(books[model], object.Name)
 		}
 	}
-	return first
+	return books
 }

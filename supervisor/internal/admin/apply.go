@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
@@ -17,6 +16,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
+
+// dryRunAuditObject is the object of the audit event for a request that only returns a plan.
+const dryRunAuditObject = "dry run"
 
 type applyInput struct {
 	WriteInput
@@ -36,6 +38,13 @@ type applyPlan struct {
 	diff           manifest.Plan
 	problems       []manifest.Problem // validation errors, any of which rejects the request
 	warnings       []string
+
+	// These fields are set by simulate.
+	result wire.Applied // the response; its DryRun field says whether the plan is only returned
+	// destructiveEffects identifies what the plan takes away from running clients: the API keys that expire, and the
+	// prices in use that are removed.
+	destructiveEffects []string
+	rejection          error // the state machine's reason for rejecting the plan
 }
 
 // changedRefs returns the objects that the plan creates, updates or deletes.
@@ -64,7 +73,7 @@ func (h *objectHandlers) authzResourceForApply(ctx context.Context, in *applyInp
 
 	resource := authz.Resource{Object: "desired state"}
 	if in.Body.DryRun {
-		resource.Object = "dry run"
+		resource.Object = dryRunAuditObject
 	}
 	resource.Tenants, resource.Platform = owningTenants(refsOf(in.Body.Objects))
 	if err := checkApplyAccess(caller, view, resource.Tenants, in.Body.Objects); err != nil {
@@ -84,10 +93,19 @@ func (h *objectHandlers) authzResourceForApply(ctx context.Context, in *applyInp
 	managed := storedObjectsThatApplyMayPrune(caller.Principal, current, refsOf(plan.desiredObjects), resource.Tenants)
 	plan.diff = manifest.Diff(managed, plan.desiredObjects, in.Body.Prune)
 	plan.validate(current)
+	if len(plan.problems) > 0 {
+		return resource, nil
+	}
+
+	needsConfirmation := in.Body.DryRunIfDestructive && len(plan.diff.Pruned) > 0
+	plan.simulate(in.Body.DryRun || needsConfirmation, in.Body.DryRunIfDestructive)
+	if plan.result.DryRun {
+		resource.Object = dryRunAuditObject
+	}
 
 	// If nothing would change, the apply request is recorded in the audit log of every tenant that the request names.
-	if len(plan.problems) == 0 && !plan.diff.Empty() {
-		plan.addChangesToAuditResource(&resource, current, in.Body.DryRun)
+	if !plan.diff.Empty() {
+		plan.addChangesToAuditResource(&resource, current, plan.result.DryRun)
 	}
 	return resource, nil
 }
@@ -114,31 +132,33 @@ func (p *applyPlan) addChangesToAuditResource(resource *authz.Resource, current 
 	}
 }
 
-// apply makes the changes that were planned for the submitted manifests. A dry run only returns them, with a hash by
-// which the client can confirm them. The state machine validates the command again, because another write may be
-// committed first.
+// apply makes the changes that were planned for the submitted manifests.
 func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[wire.Applied], error) {
 	plan := &in.plan
 	if len(plan.problems) > 0 {
 		return nil, invalidManifestsError(plan.problems)
 	}
+	return h.executePlan(ctx, "apply", in.commandID, plan, in.Body.PlanDigest)
+}
+
+// executePlan makes the changes of a simulated plan. A dry run only returns them, with a hash by which the client can
+// confirm them. confirmedDigest is such a hash, or empty. The state machine validates the command again, because another
+// write may be committed first. action names the operation in errors.
+func (h *objectHandlers) executePlan(
+	ctx context.Context, action, commandID string, plan *applyPlan, confirmedDigest string,
+) (*response[wire.Applied], error) {
+	if plan.rejection != nil {
+		return nil, h.toHTTPError(action, plan.rejection)
+	}
 
 	cmd := plan.buildCommand()
-	after, err := plan.view.DryRun(cmd)
-	if err != nil {
-		return nil, h.toHTTPError("apply", err)
-	}
-	expiredKeys := newlyExpiredKeys(plan.view, after, time.Now())
-	out := wire.Applied{Plan: plan.diff, Effects: describeExpiredKeys(expiredKeys), Warnings: plan.warnings}
-
-	isDestructive := len(expiredKeys) > 0 || len(plan.diff.Pruned) > 0
-	needsConfirmation := in.Body.DryRunIfDestructive && isDestructive
-	if in.Body.DryRun || needsConfirmation {
-		out.DryRun = true
-		out.PlanDigest, err = hashOfPlannedChanges(plan.view, cmd, expiredKeys)
+	out := plan.result
+	if out.DryRun {
+		digest, err := hashOfPlannedChanges(plan.view, cmd, plan.destructiveEffects)
 		if err != nil {
-			return nil, h.toHTTPError("apply", err)
+			return nil, h.toHTTPError(action, err)
 		}
+		out.PlanDigest = digest
 		return respond(out), nil
 	}
 
@@ -147,42 +167,38 @@ func (h *objectHandlers) apply(ctx context.Context, in *applyInput) (*response[w
 	if plan.diff.Empty() {
 		return respond(out), nil
 	}
-	if in.Body.PlanDigest != "" {
-		if err := requireChangesMatchConfirmedDryRun(plan.view, cmd, expiredKeys, in.Body.PlanDigest); err != nil {
-			return nil, h.toHTTPError("apply", err)
+	if confirmedDigest != "" {
+		if err := requireChangesMatchConfirmedDryRun(plan.view, cmd, plan.destructiveEffects, confirmedDigest); err != nil {
+			return nil, h.toHTTPError(action, err)
 		}
 	}
 
 	tenants := affectedTenants(h.stateSnapshot(), plan.changedRefs())
-	_, err = h.commitAndAwaitEnforcement(ctx, "apply", in.commandID, cmd, tenants...)
+	_, err := h.commitAndAwaitEnforcement(ctx, action, commandID, cmd, tenants...)
 	if problem.Code(err) == bulkhead.CodeCommandIDReused && h.isInEffect(plan) {
 		// The request is a retry that overtook the first attempt. Its command differs only because this node has
 		// encrypted a credential again.
-		err = h.awaitTenantConfigOnAllNodes(ctx, "apply", tenants...)
+		err = h.awaitTenantConfigOnAllNodes(ctx, action, tenants...)
 	}
 	return respond(out), err
 }
 
 // hashOfPlannedChanges returns a hash that identifies a plan, so that a client can confirm exactly the plan of a dry
-// run. It covers the objects that cmd writes and deletes, their versions in view, and the API keys that expire
-// as a result.
-func hashOfPlannedChanges(view *state.View, cmd *command.Apply, expiredKeys []command.Key) (string, error) {
+// run. It covers the objects that cmd writes and deletes, their versions in view, and the plan's destructive effects.
+func hashOfPlannedChanges(view *state.View, cmd *command.Apply, destructiveEffects []string) (string, error) {
 	upserts, err := json.Marshal(withoutNewCiphertexts(view, cmd.Upsert))
 	if err != nil {
 		return "", fmt.Errorf("encode plan: %w", err)
 	}
-	parts := []string{view.ApplyDigest(cmd), string(upserts)}
-	for i := range expiredKeys {
-		parts = append(parts, string(expiredKeys[i].ID))
-	}
+	parts := append([]string{view.ApplyDigest(cmd), string(upserts)}, destructiveEffects...)
 	return hashID(sha256.Size, "bulkhead/apply-plan", parts...), nil
 }
 
 // requireChangesMatchConfirmedDryRun returns a plan_changed error unless cmd is the plan with the confirmed digest. It also
 // makes cmd conditional, so that the state machine rejects it if one of its objects changes before the
 // command is committed.
-func requireChangesMatchConfirmedDryRun(view *state.View, cmd *command.Apply, expiredKeys []command.Key, confirmed string) error {
-	digest, err := hashOfPlannedChanges(view, cmd, expiredKeys)
+func requireChangesMatchConfirmedDryRun(view *state.View, cmd *command.Apply, destructiveEffects []string, confirmed string) error {
+	digest, err := hashOfPlannedChanges(view, cmd, destructiveEffects)
 	if err != nil {
 		return err
 	}

@@ -28,6 +28,9 @@ func checkApplyAccess(caller *authz.Caller, view *state.View, tenants []bulkhead
 		if runsNewCommandOnHost(stored, object.Spec) {
 			return authz.Deny("only a platform administrator may let %s run this command", object.Ref)
 		}
+		if err := checkPlatformPricesAreNotEvaded(view, object); err != nil {
+			return err
+		}
 		if err := checkEnvironmentsKeepTheirClass(view, object); err != nil {
 			return err
 		}

@@ -2,13 +2,42 @@ package admin
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/pricing"
 )
+
+// simulate executes a valid plan on a copy of the state, and records its side effects and warnings. It also decides
+// whether the request is a dry run, so that the audit log does not show a change that awaits confirmation as made.
+func (p *applyPlan) simulate(dryRun, dryRunIfDestructive bool) {
+	p.result = wire.Applied{Plan: p.diff, DryRun: dryRun}
+	after, err := p.view.DryRun(p.buildCommand())
+	if err != nil {
+		p.rejection = err
+		return
+	}
+
+	now := time.Now()
+	expiredKeys := newlyExpiredKeys(p.view, after, now)
+	prices := pricing.NewPlan(p.view, after, p.changedRefs(), now)
+	p.result.Changes = slices.Concat(p.diff.Changes, prices.Changes())
+	p.result.Effects = slices.Concat(describeExpiredKeys(expiredKeys), prices.Effects())
+	p.result.Warnings = slices.Concat(p.warnings, prices.Warnings(p.warningFilter()))
+
+	p.destructiveEffects = prices.LostPrices()
+	for i := range expiredKeys {
+		p.destructiveEffects = append(p.destructiveEffects, string(expiredKeys[i].ID))
+	}
+	if dryRunIfDestructive && len(p.destructiveEffects) > 0 {
+		p.result.DryRun = true
+	}
+}
 
 // newlyExpiredKeys returns the keys that are valid in the state before but not in the state after,
 // because a policy or an environment shortens the maximum lifetime of keys.

@@ -32,16 +32,27 @@ func (p *applyPlan) validate(current []manifest.Object) {
 		manifest.Check(result),
 	)
 
-	// Warn only about objects that are in the request, or that belong to a Tenant that is in the request.
+	// A tenant's stored price book must not block changes of the platform or of other tenants. Entries that have become
+	// invalid, such as those in a former billing currency, do not apply.
 	requested := refSet(refsOf(p.desiredObjects))
-	isRelevant := func(ref manifest.Ref) bool {
-		return requested[ref] || requested[manifest.Ref{Kind: manifest.KindTenant, Name: string(ref.Tenant)}]
-	}
-	for _, warning := range manifest.Warnings(result, isRelevant) {
+	p.problems = slices.DeleteFunc(p.problems, func(problem manifest.Problem) bool {
+		return problem.Ref.Kind == manifest.KindPriceBook && problem.Ref.Tenant != "" && !requested[problem.Ref]
+	})
+
+	for _, warning := range manifest.Warnings(result, p.warningFilter()) {
 		p.warnings = append(p.warnings, warning.String())
 	}
 	if len(p.problems) == 0 {
 		p.warnings = append(p.warnings, warnAboutTenfoldPriceChanges(p.view, p.desiredObjects)...)
+	}
+}
+
+// warningFilter returns a function that reports whether to warn about an object: it must be in the request, or belong to a
+// Tenant that is in the request.
+func (p *applyPlan) warningFilter() func(manifest.Ref) bool {
+	requested := refSet(refsOf(p.desiredObjects))
+	return func(ref manifest.Ref) bool {
+		return requested[ref] || requested[manifest.Ref{Kind: manifest.KindTenant, Name: string(ref.Tenant)}]
 	}
 }
 

@@ -4,12 +4,10 @@ import (
 	"context"
 	"io"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
@@ -37,6 +35,7 @@ func (h *billingHandlers) register(api *API) {
 	registerOperation(api, post("correct-charge", "/corrections"), h.authzResourceForCorrection, h.correctCharge)
 	registerOperation(api, get("get-receipt", "/receipts/{tenant}/{request}"), h.authzResourceForReceipt, h.getReceipt)
 	registerOperation(api, get("list-prices", "/prices"), authzResourceForPrices, h.listPrices)
+	registerOperation(api, get("list-effective-prices", "/prices/effective"), h.authzResourceForEffectivePrices, h.listEffectivePrices)
 }
 
 func (h *billingHandlers) listStatements(ctx context.Context, in *tenantFilterInput) (*response[[]wire.ClosedMonth], error) {
@@ -131,46 +130,4 @@ func (h *billingHandlers) getReceipt(ctx context.Context, in *receiptInput) (*re
 		return nil, h.toHTTPError("prove receipt", err)
 	}
 	return respond(receiptProof), nil
-}
-
-// authzResourceForPrices returns the resource to authorize for listing price books. If the requested version has the
-// form TENANT/NAME, it also restricts the query to that tenant.
-func authzResourceForPrices(ctx context.Context, query *wire.PricesQuery) (authz.Resource, error) {
-	if tenant, _, ok := strings.Cut(query.Version, "/"); ok {
-		query.Tenant = tenant
-	}
-	resource := authzResourceForList(ctx, query.Tenant, "price books")
-	resource.After = query
-	return resource, nil
-}
-
-func (h *billingHandlers) listPrices(ctx context.Context, query *wire.PricesQuery) (*response[[]wire.PriceBookVersion], error) {
-	versions := []wire.PriceBookVersion{}
-	h.stateSnapshot().RangePriceBooks(func(book state.PriceBookVersion) bool {
-		if !shouldListTenant(ctx, query.Tenant, book.Tenant) {
-			return true
-		}
-		version := wire.PriceBookVersion{
-			Version:  state.PriceBookLabel(book.Ref, book.Generation),
-			Currency: book.Spec.Currency,
-			Count:    len(book.Spec.Prices),
-			From:     book.From,
-			Until:    book.Until,
-		}
-		if query.Version == "" {
-			versions = append(versions, version)
-			return true
-		}
-
-		// Versions come newest first, so the first match of a price book name without "@VERSION" is the newest
-		// version.
-		name, _, _ := strings.Cut(version.Version, "@")
-		if query.Version != version.Version && query.Version != name {
-			return true
-		}
-		version.Spec = book.Spec
-		versions = append(versions, version)
-		return false
-	})
-	return respond(versions), nil
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
@@ -70,10 +69,14 @@ func (h *objectHandlers) listObjects(ctx context.Context, query *wire.ObjectsQue
 
 type deleteObjectInput struct {
 	WriteInput
+	wire.PlanOptions
 	Kind    string `query:"kind" required:"true" maxLength:"63"`
 	Tenant  string `query:"tenant" maxLength:"63"`
 	Project string `query:"project" maxLength:"63"`
 	Name    string `query:"name" required:"true" maxLength:"256"`
+
+	// plan is set by authzResourceForDelete.
+	plan applyPlan
 }
 
 func (in *deleteObjectInput) ref() (manifest.Ref, error) {
@@ -93,21 +96,26 @@ func (h *objectHandlers) authzResourceForDelete(ctx context.Context, in *deleteO
 	if err := checkWriteAccess(authz.CallerFrom(ctx), resource.Tenants, refs); err != nil {
 		return resource, err
 	}
-	if object, _, ok := h.stateSnapshot().Object(ref); ok {
+
+	in.plan = applyPlan{view: h.stateSnapshot(), diff: manifest.Diff(nil, nil, false)}
+	in.plan.diff.Pruned = refs
+	in.plan.simulate(in.DryRun, in.DryRunIfDestructive)
+	if in.plan.result.DryRun {
+		resource.Object = dryRunAuditObject
+	}
+
+	if object, _, ok := in.plan.view.Object(ref); ok {
 		resource.Before = withoutSecrets(object)
+	} else if !in.DryRun {
+		// The request may be a retry. Only the state machine knows, and it then repeats its first result.
+		in.plan.rejection = nil
+		in.PlanDigest = ""
 	}
 	return resource, nil
 }
 
-func (h *objectHandlers) deleteObject(ctx context.Context, in *deleteObjectInput) (*noContent, error) {
-	ref, err := in.ref()
-	if err != nil {
-		return nil, err
-	}
-	refs := []manifest.Ref{ref}
-	_, err = h.commitAndAwaitEnforcement(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs},
-		affectedTenants(h.stateSnapshot(), refs)...)
-	return nil, err
+func (h *objectHandlers) deleteObject(ctx context.Context, in *deleteObjectInput) (*response[wire.Applied], error) {
+	return h.executePlan(ctx, "delete "+string(in.plan.diff.Pruned[0].Kind), in.commandID, &in.plan, in.PlanDigest)
 }
 
 func (h *objectHandlers) getSealingKey(context.Context, *noInput) (*response[wire.SealingKey], error) {

@@ -38,6 +38,6 @@ func TestOnlyUnreferencedObjectsCanBeDeleted(t *testing.T) {
 	f.expect(404, "DELETE", "/objects?kind=Route&tenant=acme&name=other", nil)
 
 	f.clearRecordedEventsAndCalls()
-	f.expect(204, "DELETE", "/objects?kind=Route&tenant=acme&name=org/fast", nil)
+	f.expect(200, "DELETE", "/objects?kind=Route&tenant=acme&name=org/fast", nil)
 	f.checkAPIWaitedForConfigOfTenants("acme")
 }

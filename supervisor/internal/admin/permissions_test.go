@@ -95,8 +95,8 @@ var permissionMatrix = []permissionTestCase{
 		"POST", "/apply", applyRequestBody("Provider", `"adapter":"openai","base_url":"https://up.example/v1"`)},
 	{"AADDDDDHH", "apply", auditedWrite, acmeAuditLog, 200, "POST", "/apply", tenantBody},
 	{"AADDDDDDD", "apply", auditedWrite, platformAuditLog, 200, "POST", "/apply", priceBookBody},
-	{"AADADDDHH", "delete-object", auditedWrite, acmeAuditLog, 204, "DELETE", "/objects?kind=Route&tenant=acme&name=fast", ""},
-	{"AADHHHHHH", "delete-object", auditedWrite, spareTenantAuditLog, 204, "DELETE", "/objects?kind=Tenant&name=spare", ""},
+	{"AADADDDHH", "delete-object", auditedWrite, acmeAuditLog, 200, "DELETE", "/objects?kind=Route&tenant=acme&name=fast", ""},
+	{"AADHHHHHH", "delete-object", auditedWrite, spareTenantAuditLog, 200, "DELETE", "/objects?kind=Tenant&name=spare", ""},
 	{"AAAADDDAD", "sealing-key", auditedRead, platformAuditLog, 200, "GET", "/sealing-key", ""},
 
 	{"AADADDDHH", "create-key", auditedWrite, acmeAuditLog, 201, "POST", "/keys", createKeyRequestBody("prod", "")},
@@ -125,6 +125,7 @@ var permissionMatrix = []permissionTestCase{
 	{"FFFFDDFHH", "get-statement", auditedRead, acmeAuditLog, 404, "GET", "/statements/acme/2026-01", ""},
 	{"AADDDDDHH", "correct-charge", auditedWrite, acmeAuditLog, 204, "POST", "/corrections", refundBody},
 	{"AAAAAAAHH", "limits", auditedRead, acmeAuditLog, 200, "GET", "/limits?tenant=acme", ""},
+	{"AAAAAAAHH", "list-effective-prices", auditedRead, acmeAuditLog, 200, "GET", "/prices/effective?tenant=acme", ""},
 	{"AAAAAAAHH", "list-prices", auditedRead, acmeAuditLog, 200, "GET", "/prices?tenant=acme", ""},
 	{"AAAAAAAHH", "watch-activity", auditedRead, acmeAuditLog, 200, "GET", "/activity?tenant=acme", ""},
 	{"AAAAAAAHH", "usage-explain", auditedRead, acmeAuditLog, 200, "GET", "/usage/explain?tenant=acme&from=month&to=month", ""},

@@ -60,7 +60,7 @@ func TestApplyIsRejectedIfItsChangesDifferFromTheConfirmedDryRun(t *testing.T) {
 		"new object to prune":      func(f *fixture, _ *wire.Apply) { f.apply(policyManifestAllowingModel("new", "tiny")) },
 		"pruned object was edited": func(f *fixture, _ *wire.Apply) { f.apply(policyManifestAllowingModel("old", "big")) },
 		"pruned object was recreated": func(f *fixture, _ *wire.Apply) {
-			f.expect(204, "DELETE", "/objects?kind=Policy&name=old", nil)
+			f.expect(200, "DELETE", "/objects?kind=Policy&name=old", nil)
 			f.apply(policyManifestAllowingModel("old", "tiny"))
 		},
 		"updated object was edited": func(f *fixture, _ *wire.Apply) { f.apply(acmeManifestWithModel("medium")) },

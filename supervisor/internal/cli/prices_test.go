@@ -48,20 +48,20 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	next := s.tempFile("new.yaml", strings.Replace(priceBookManifest, `"3"}`, `"40"}
     - {provider: main, model: m, per: 1000, input: "2", cache_read: "0", output: "40", above: 200000}
     - {provider: late, model: m, per: 1, input: 0, output: 0}`, 1))
-	if out := s.mustRun("prices", "diff", "-f", next, "-o", "csv"); out != "provider,model,terms,class,old,new,change,for\n"+
-		"main,m,,output,3000.00,40000.00,1233.3 %,1M tokens\nmain,m,above 200000,input,,2000.00,new,1M tokens\n"+
-		"main,m,above 200000,cache_read,,0.00,new,1M tokens\nmain,m,above 200000,output,,40000.00,new,1M tokens\n"+
-		"late,m,,input,,0.00,new,1M tokens\nlate,m,,output,,0.00,new,1M tokens\n" {
+	if out := s.mustRun("prices", "diff", "-f", next, "-o", "csv"); out != "provider,model,conditions,class,old,new,change,per\n"+
+		"main,m,,output,3000.00,40000.00,1233.3 %,1M tokens\nmain,m,above 200000,input,,2000.00,added,1M tokens\n"+
+		"main,m,above 200000,cache_read,,0.00,added,1M tokens\nmain,m,above 200000,output,,40000.00,added,1M tokens\n"+
+		"late,m,,input,,0.00,added,1M tokens\nlate,m,,output,,0.00,added,1M tokens\n" {
 		t.Errorf("what changes:\n%s", out)
 	}
 	status, out, errs := s.run("prices", "preview", "-f", next, "--month", "2026-01", "-o", "csv")
 	if status != cli.ExitOK || !strings.Contains(errs, "no price for main/other") ||
-		out != "provider,upstream_model,cost,currency,usual,at_most,new_currency\nmain,m,4.00,USD,41.00,41.60,USD\nmain,other,1.00,USD,,,USD\n" {
+		out != "provider,upstream_model,cost,currency,new_cost,new_cost_max,new_currency\nmain,m,4.00,USD,41.00,41.60,USD\nmain,other,1.00,USD,1.00,1.00,USD\n" {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
 	euros := s.tempFile("eur.yaml", strings.Replace(priceBookManifest, "USD", "EUR", 1))
 	if out := s.mustRun("prices", "diff", "-f", euros, "-o",
-		"csv"); out != "provider,model,terms,class,old,new,change,for\n,,,currency,USD,EUR,new,all prices\n" {
+		"csv"); out != "provider,model,conditions,class,old,new,change,per\n,,,currency,USD,EUR,changed,\n" {
 		t.Errorf("another currency:\n%s", out)
 	}
 	if _, out, _ := s.run("prices", "preview", "-f", euros, "--month", "2026-01", "-o",
@@ -70,7 +70,7 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	}
 	first := s.tempFile("house.yaml", strings.Replace(priceBookManifest, "{name: default}", "{name: default, tenant: acme}", 1))
 	if out := s.mustRun("prices", "diff", "-f", first, "-o", "csv"); !strings.HasSuffix(out,
-		"\n,,,currency,,USD,new,all prices\nmain,m,,input,,1000.00,new,1M tokens\nmain,m,,output,,3000.00,new,1M tokens\n") {
+		"\n,,,currency,,USD,changed,\nmain,m,,input,,1000.00,added,1M tokens\nmain,m,,output,,3000.00,added,1M tokens\n") {
 		t.Errorf("a tenant's first book:\n%s", out)
 	}
 	s.mustFail(cli.ExitUsage, "--month december: expected a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
@@ -78,7 +78,7 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 		!strings.Contains(errs, `provider "late" does not exist`) {
 		t.Errorf("warnings: %s", errs)
 	}
-	if out := s.mustRun("prices", "list", "-o", "csv"); !strings.Contains(out, "\ndefault@2,3,USD,") ||
+	if out := s.mustRun("prices", "history", "-o", "csv"); !strings.Contains(out, "\ndefault@2,3,USD,") ||
 		!strings.Contains(out, "\ndefault@1,1,USD,") {
 		t.Errorf("versions:\n%s", out)
 	}
@@ -88,8 +88,8 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	if out := s.mustRun("prices", "show", "default@2#2"); !strings.Contains(out, "above: 200000") || strings.Contains(out, "late") {
 		t.Errorf("price referenced by a receipt:\n%s", out)
 	}
-	s.mustFail(cli.ExitFailure, "unknown price book default@3", "prices", "show", "default@3")
-	s.mustFail(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
+	s.mustFail(cli.ExitFailure, `price book "default@3" was not found`, "prices", "show", "default@3")
+	s.mustFail(cli.ExitFailure, "has no price #9", "prices", "show", "default@2#9")
 	// A provider can be deleted although a price book still has prices for it.
 	s.mustRun("delete", string(manifest.KindProvider), "main")
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"math/big"
@@ -20,10 +21,11 @@ import (
 func (a *app) pricesPreviewCommand() *cobra.Command {
 	var file, day, month string
 	c := &cobra.Command{
-		Use: "preview -f FILE", Short: "Reprice a month's usage with the price book in a file", Args: noArgs,
-		Long: "Reprice a month's usage with the price book in a file, by provider and model.\n\n" +
-			"The ledger stores totals, without the prompt size or service tier of each request. The column `usual` therefore assumes\n" +
-			"short prompts in the standard tier, and `at_most` assumes the highest price that the book has for the model.",
+		Use: "preview -f FILE", Short: "Estimate the cost of a month's usage with the price book in a file", Args: noArgs,
+		Long: "Estimate the cost of a month's usage with the price book in a file, by provider and model. Nothing is changed.\n\n" +
+			"The ledger stores totals, without the prompt size or service tier of each request. The column new_cost therefore\n" +
+			"assumes short prompts in the standard tier, and new_cost_max assumes the model's highest price. A model that the\n" +
+			"file does not price keeps its recorded cost if the currency is the same.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := requireFlags(cmd, "file"); err != nil {
 				return err
@@ -55,7 +57,7 @@ func (a *app) pricesPreviewCommand() *cobra.Command {
 
 func addMonthFlag(c *cobra.Command, month *string) {
 	now := time.Now().UTC()
-	c.Flags().StringVar(month, "month", now.AddDate(0, 0, -now.Day()).Format("2006-01"), "month of the usage, as YYYY-MM")
+	c.Flags().StringVar(month, "month", now.AddDate(0, 0, -now.Day()).Format("2006-01"), "month of the usage, as YYYY-MM; the default is the previous month")
 }
 
 // queryForMonth restricts q to the month given by --month.
@@ -75,7 +77,10 @@ func (a *app) pricesSharedCostCommand() *cobra.Command {
 		Long: "Show how the platform's shared costs of a month are divided among tenants, based on their usage so far. The shares\n" +
 			"add up to the costs exactly. Three days after the month ends, they are fixed and appear on the statements.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			book, err := a.fetchPriceBook(cmd, "")
+			book, err := a.fetchPriceBook(cmd.Context(), manifest.DefaultPriceBook)
+			if errors.Is(err, errNoPriceBook) {
+				return errors.New(`no shared costs are defined; add spec.shared to the platform's price book "default"`)
+			}
 			if err != nil {
 				return err
 			}
@@ -117,24 +122,35 @@ func (a *app) printRepricedUsage(usage output.Table, book *manifest.PriceBook, o
 		if err != nil {
 			return err
 		}
-		schedules[[2]string{p.Provider, p.Model}] = append(schedules[[2]string{p.Provider, p.Model}], p)
+		model := [2]string{p.Provider, p.Model}
+		schedules[model] = append(schedules[model], p)
 	}
-	t := output.NewTable("provider", "upstream_model", "cost", "currency", "usual", "at_most", "new_currency")
+
+	t := output.NewTable("provider", "upstream_model", "cost", "currency", "new_cost", "new_cost_max", "new_currency")
 	for _, row := range usage.Rows {
 		cell := func(name string) string { return row[slices.Index(usage.Columns, name)] }
-		schedule := schedules[[2]string{cell("provider"), cell("upstream_model")}].At(on)
-		usual, atMost := "", ""
-		if p := schedule.Lookup("", 0); p != nil {
-			u, maxRates := parseUsageRow(cell), schedule.MaxRates(math.MaxInt64, false)
-			usual, atMost = totalCost(&p.Rates, &u).String(), totalCost(&maxRates, &u).String()
-		} else if cell("cost") == "0.00" {
+		provider, model := cell("provider"), cell("upstream_model")
+		schedule := schedules[[2]string{provider, model}].At(on)
+
+		var newCost, maxCost string
+		switch standard := schedule.Lookup("", 0); {
+		case standard != nil:
+			counts := parseUsageRow(cell)
+			maxRates := schedule.MaxRates(math.MaxInt64, false)
+			newCost = totalCost(&standard.Rates, &counts).String()
+			maxCost = totalCost(&maxRates, &counts).String()
+		case cell("cost") == "0.00":
 			continue
-		} else {
-			fmt.Fprintf(a.streams.Err, "bulkhead: the price book has no price for %s/%s\n",
-				cell("provider"), output.Printable(cell("upstream_model")))
+		case cell("currency") == book.Currency:
+			// The catalog or another price book may price the model, so its cost belongs in the total.
+			newCost, maxCost = cell("cost"), cell("cost")
+			fmt.Fprintf(a.streams.Err, "bulkhead: the file has no price for %s/%s; showing its recorded cost\n", provider, output.Printable(model))
+		default:
+			fmt.Fprintf(a.streams.Err, "bulkhead: the file has no price for %s/%s in %s\n", provider, output.Printable(model), book.Currency)
 		}
-		t.Add(cell("provider"), cell("upstream_model"), cell("cost"), cell("currency"), usual, atMost, book.Currency)
+		t.Add(provider, model, cell("cost"), cell("currency"), newCost, maxCost, book.Currency)
 	}
+
 	rows := t.Records()
 	if a.isTableOutput() {
 		t.Rows = append(t.Rows, sumRows(&t, "total", 2, t.Rows)...)

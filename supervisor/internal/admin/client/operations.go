@@ -41,8 +41,14 @@ func (c *Client) Apply(ctx context.Context, req wire.Apply) (wire.Applied, error
 
 // DeleteObject deletes an object that no other object refers to.
 func (c *Client) DeleteObject(ctx context.Context, ref manifest.Ref) error {
+	_, err := c.DeleteObjectWithPlan(ctx, ref, wire.PlanOptions{})
+	return err
+}
+
+// DeleteObjectWithPlan is like DeleteObject, but can preview and confirm the deletion, and returns its plan.
+func (c *Client) DeleteObjectWithPlan(ctx context.Context, ref manifest.Ref, options wire.PlanOptions) (wire.Applied, error) {
 	q := wire.ObjectsQuery{Kind: string(ref.Kind), Tenant: string(ref.Tenant), Project: ref.Project, Name: ref.Name}
-	return c.do(ctx, del("objects").withQuery(q), nil)
+	return sendAndDecode[wire.Applied](ctx, c, del("objects").withQuery(q).withQuery(options))
 }
 
 // SealingKey returns the public key to which provider credentials must be sealed.
@@ -221,6 +227,11 @@ func (c *Client) WatchActivity(ctx context.Context, q wire.ActivityQuery, read S
 // exhaustion first.
 func (c *Client) Limits(ctx context.Context, q wire.LimitsQuery) ([]control.LimitStatus, error) {
 	return sendAndDecode[[]control.LimitStatus](ctx, c, get("limits").withQuery(q))
+}
+
+// ListEffectivePrices returns the current and future prices of models, with their sources.
+func (c *Client) ListEffectivePrices(ctx context.Context, q wire.EffectivePricesQuery) (wire.EffectivePrices, error) {
+	return sendAndDecode[wire.EffectivePrices](ctx, c, get("prices", "effective").withQuery(q))
 }
 
 // ListPrices returns versions of price books, newest first.

@@ -50,7 +50,7 @@ type LimitsQuery struct {
 // PricesQuery selects versions of price books.
 type PricesQuery struct {
 	Tenant  string `query:"tenant" json:"tenant,omitempty" maxLength:"63" doc:"Only this tenant's own price books."`
-	Version string `query:"version" json:"version,omitempty" maxLength:"256" doc:"Only this version (NAME@NUMBER, as in receipts), with its prices. NAME alone selects the newest version."`
+	Version string `query:"version" json:"version,omitempty" maxLength:"256" doc:"Only this version (NAME@NUMBER, as in receipts), with its prices. NAME alone selects the newest version, and catalog the built-in list prices."`
 }
 
 // ActivityQuery configures a stream of periodic usage updates; see [Activity]. A stream lasts at most a minute, so

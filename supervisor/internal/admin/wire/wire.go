@@ -38,15 +38,22 @@ type Apply struct {
 	Objects             []manifest.Object `json:"objects" doc:"The manifests to apply."`
 	Prune               bool              `json:"prune,omitempty" doc:"Delete all existing objects that are not listed, except plugins and weights. For a tenant owner, only objects of the tenants in the request are deleted."`
 	DryRun              bool              `json:"dry_run,omitempty" doc:"Only return the plan."`
-	DryRunIfDestructive bool              `json:"dry_run_if_destructive,omitempty" doc:"Only return the plan if it would delete objects or expire keys."`
+	DryRunIfDestructive bool              `json:"dry_run_if_destructive,omitempty" doc:"Only return the plan if it would delete objects, expire keys or remove a price that is in use."`
 	PlanDigest          string            `json:"plan_digest,omitempty" maxLength:"64" doc:"Apply only if the plan is still that of the dry run that returned this digest."`
+}
+
+// PlanOptions lets a client preview and confirm a change. The fields mean the same as in Apply.
+type PlanOptions struct {
+	DryRun              bool   `query:"dry_run" doc:"Only return the plan."`
+	DryRunIfDestructive bool   `query:"dry_run_if_destructive" doc:"Only return the plan if it would remove a price that is in use."`
+	PlanDigest          string `query:"plan_digest" maxLength:"64" doc:"Proceed only if the plan is still that of the dry run that returned this digest."`
 }
 
 // Applied is the response to an Apply request and lists its changes. They were made unless DryRun is set.
 type Applied struct {
 	manifest.Plan
 	DryRun     bool     `json:"dry_run"`
-	Effects    []string `json:"effects,omitempty" doc:"Side effects of the plan, such as keys that expire."`
+	Effects    []string `json:"effects,omitempty" doc:"Side effects of the plan, such as keys that expire and callable models that lose their price."`
 	Warnings   []string `json:"warnings,omitempty" doc:"Valid settings that are probably mistakes, such as a limit that can never apply."`
 	PlanDigest string   `json:"plan_digest,omitempty" doc:"Identifies the plan. Only set in a dry run."`
 }

@@ -125,10 +125,16 @@ func (r *Resolver) priceBooks(owner bulkhead.TenantID) []*source {
 	return sources
 }
 
-// defaults returns the settings of a provider that price the models for which no price book has an entry.
+// defaults returns the result of Defaults for a stored provider.
 func (r *Resolver) defaults(provider manifest.Ref) (preset string, free bool) {
 	object, _, _ := r.view.Object(provider)
-	switch spec := object.Spec.(type) {
+	return Defaults(object.Spec)
+}
+
+// Defaults returns the settings of a Provider or hosted Model that price the models for which no price book has an entry.
+// It returns zero values for any other spec.
+func Defaults(spec manifest.Spec) (preset string, free bool) {
+	switch spec := spec.(type) {
 	case *manifest.Provider:
 		return spec.Preset, spec.Free
 	case *manifest.Model:

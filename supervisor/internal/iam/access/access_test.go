@@ -77,7 +77,8 @@ func TestAuditorsCanNeitherMakeChangesNorReadTenantContent(t *testing.T) {
 	harmless := []string{
 		"sign-in", "whoami", "unwrap-key", "console-link",
 		"list-objects", "sealing-key", "list-keys", "key-rotations", "list-orphans", "list-grants",
-		"usage-report", "usage-explain", "usage-digest", "watch-activity", "limits", "list-prices", "list-alerts",
+		"usage-report", "usage-explain", "usage-digest", "watch-activity", "limits", "list-prices", "list-effective-prices",
+		"list-alerts",
 		"list-statements", "get-statement", "list-erasures", "show-erasure", "show-certificate",
 		"audit", "verify-audit", "export-audit", "audit-key",
 		"status", "cluster-status", "list-gpus", "list-slices", "list-models", "list-plugins", "list-tenants",

@@ -70,6 +70,7 @@ var operationRules = []Rule{
 	{Action: "get-statement", Platform: platformReaderRoles, Tenant: ownerOrAuditor},
 	{Action: "correct-charge", Platform: platformAdminRoles, RequiresReason: true},
 	{Action: "limits", Platform: platformReaderRoles, Tenant: anyTenantRole},
+	{Action: "list-effective-prices", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
 	{Action: "list-prices", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
 	{Action: "list-available-models", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
 	{Action: "usage-explain", Platform: platformReaderRoles, Tenant: anyTenantRole, Filtered: true},
