@@ -18,7 +18,8 @@ var operationGroups = []operationGroup{
 				"the same objects again changes nothing. With dry_run, it only returns the plan."},
 		{"list-objects", "List objects",
 			"Returns the manifests that the caller may see, without credentials. They are valid input for apply."},
-		{"delete-object", "Delete an object", "Fails if another object or an API key that is not revoked refers to the object."},
+		{"delete-object", "Delete an object",
+			"Returns the plan of the deletion. Fails if another object or an API key that is not revoked refers to the object."},
 		{"sealing-key", "Get the sealing key",
 			"Returns the public key with which the CLI and Terraform encrypt credentials before they send them. Other clients send " +
 				"credential.value instead."},
@@ -74,6 +75,8 @@ var operationGroups = []operationGroup{
 	{"Billing", "Prices, signed monthly statements and receipts.", []operationDoc{
 		{"list-available-models", "List available models",
 			"Returns the model names that clients can call, with providers, context windows, capabilities and effective prices."},
+		{"list-effective-prices", "List effective prices",
+			"Returns the current and future prices of models, each with its source: a price book, the catalog, or a free provider."},
 		{"list-prices", "List price book versions", "Returns the versions of the price books, newest first."},
 		{"list-statements", "List statements", "Returns the closed months of each tenant."},
 		{"get-statement", "Get a statement", "Returns a tenant's signed statement for one month, which can be verified offline."},

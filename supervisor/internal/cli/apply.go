@@ -27,25 +27,24 @@ var errInvalidManifest = errors.New("nothing was applied")
 func (a *app) applyCommand() *cobra.Command {
 	var files []string
 	var body wire.Apply
-	var yes bool
+	var flags planFlags
 	c := &cobra.Command{
 		Use: "apply -f FILE", Short: "Apply manifests atomically", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := requireFlags(cmd, "file"); err != nil {
 				return err
 			}
-			return a.apply(cmd.Context(), files, body, yes)
+			return a.apply(cmd.Context(), files, body, flags)
 		},
 	}
 	c.Flags().StringArrayVarP(&files, "file", "f", nil,
 		"YAML manifest, - for standard input, or a .csv table of tenants; may be repeated (required)")
 	c.Flags().BoolVar(&body.Prune, "prune", false, "delete objects that are in none of the files, except plugins")
-	c.Flags().BoolVar(&body.DryRun, "dry-run", false, "print the plan without applying it")
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation before deleting objects or revoking keys")
+	flags.add(c)
 	return c
 }
 
-func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bool) error {
+func (a *app) apply(ctx context.Context, files []string, body wire.Apply, flags planFlags) error {
 	docs, err := a.readManifests(ctx, files)
 	if err != nil {
 		return err
@@ -60,24 +59,47 @@ func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bo
 	for _, d := range docs {
 		body.Objects = append(body.Objects, d.Object)
 	}
-	body.DryRunIfDestructive = !yes
-	result, err := api.Apply(ctx, body)
+	result, err := a.applyWithConfirmation(ctx, api, body, flags)
 	if err != nil {
 		return withSourceLocations(err, docs)
 	}
-	if result.DryRun && !body.DryRun { // The change is destructive, so the server returned only the plan.
-		body.DryRunIfDestructive = false
-		body.PlanDigest = result.PlanDigest // Apply only the plan that the user confirms.
-		fmt.Fprint(a.streams.Err, formatPlannedChanges(result))
-		if err := a.confirm(ctx, false); err != nil {
-			return err
-		}
-		result, err = api.Apply(ctx, body)
-		if err != nil {
-			return withSourceLocations(err, docs)
-		}
-	}
 	return a.printApplyResult(result)
+}
+
+// planFlags holds the flags of a command whose change can be previewed and may need confirmation.
+type planFlags struct{ dryRun, yes bool }
+
+func (f *planFlags) add(c *cobra.Command) {
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the plan without applying it")
+	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation of a destructive change, such as removing a price that is in use")
+}
+
+// applyWithConfirmation sends an apply request; see sendWithConfirmation.
+func (a *app) applyWithConfirmation(ctx context.Context, api *client.Client, body wire.Apply, flags planFlags) (wire.Applied, error) {
+	return a.sendWithConfirmation(ctx, flags, func(options wire.PlanOptions) (wire.Applied, error) {
+		body.DryRun = options.DryRun
+		body.DryRunIfDestructive = options.DryRunIfDestructive
+		body.PlanDigest = options.PlanDigest
+		return api.Apply(ctx, body)
+	})
+}
+
+// sendWithConfirmation calls send to make a change. If the change is destructive, the node returns only its plan. The user is
+// then asked, and send is called again for exactly the plan that the user confirmed.
+func (a *app) sendWithConfirmation(
+	ctx context.Context, flags planFlags, send func(wire.PlanOptions) (wire.Applied, error),
+) (wire.Applied, error) {
+	result, err := send(wire.PlanOptions{DryRun: flags.dryRun, DryRunIfDestructive: !flags.yes})
+	needsConfirmation := err == nil && result.DryRun && !flags.dryRun
+	if !needsConfirmation {
+		return result, err
+	}
+
+	fmt.Fprint(a.streams.Err, formatPlannedChanges(result))
+	if err := a.confirm(ctx, false); err != nil {
+		return result, err
+	}
+	return send(wire.PlanOptions{PlanDigest: result.PlanDigest})
 }
 
 // readManifests reads all files and reports their errors together. An object may be defined only once.

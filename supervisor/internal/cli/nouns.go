@@ -101,6 +101,7 @@ func (a *app) addKindCommands(root *cobra.Command) {
 // kindCommands returns the list, get and delete commands for one kind.
 func (a *app) kindCommands(kind manifest.Kind) []*cobra.Command {
 	var scope objectScope
+	var deleteFlags planFlags
 	show := func(cmd *cobra.Command, args []string) error {
 		return a.showObjects(cmd.Context(), kind, scope, strings.Join(args, ""))
 	}
@@ -111,13 +112,16 @@ func (a *app) kindCommands(kind manifest.Kind) []*cobra.Command {
 			Use: "delete NAME", Short: "Delete one " + string(kind) + " object", Args: exactArgs("NAME"),
 			SuggestFor: []string{"remove", "rm"},
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return a.deleteObject(cmd.Context(), kind, scope, args[0])
+				return a.deleteObject(cmd.Context(), kind, scope, args[0], deleteFlags)
 			},
 		},
 	}
 
 	for _, c := range commands {
 		example := "  bulkhead " + strings.ToLower(string(kind)) + " " + strings.Replace(c.Use, "[NAME]", "NAME -o yaml", 1)
+		if c.Name() == "delete" {
+			deleteFlags.add(c)
+		}
 		if kind.Scope() != manifest.PlatformScope {
 			scope.addTenantFlag(c)
 		}

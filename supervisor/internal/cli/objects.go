@@ -131,6 +131,7 @@ func (a *app) printTeams(cmd *cobra.Command, tenant string) error {
 
 func (a *app) deleteCommand() *cobra.Command {
 	var scope objectScope
+	var flags planFlags
 	c := &cobra.Command{
 		Use: "delete KIND NAME", Short: "Delete an object that no other object refers to", Args: exactArgs("KIND", "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -144,24 +145,37 @@ func (a *app) deleteCommand() *cobra.Command {
 			if kind == "" {
 				return commandErrorf(cmd, "KIND cannot be all")
 			}
-			return a.deleteObject(cmd.Context(), kind, scope, args[1])
+			return a.deleteObject(cmd.Context(), kind, scope, args[1], flags)
 		},
 	}
 	scope.addTenantFlag(c)
 	scope.addProjectFlag(c)
+	flags.add(c)
 	return c
 }
 
-func (a *app) deleteObject(ctx context.Context, kind manifest.Kind, scope objectScope, name string) error {
+// deleteObject deletes an object. It prints the plan only for a dry run.
+func (a *app) deleteObject(ctx context.Context, kind manifest.Kind, scope objectScope, name string, flags planFlags) error {
 	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
-	err = api.DeleteObject(ctx, manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(scope.tenant), Project: scope.project, Name: name})
+	ref := manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(scope.tenant), Project: scope.project, Name: name}
+	result, err := a.sendWithConfirmation(ctx, flags, func(options wire.PlanOptions) (wire.Applied, error) {
+		return api.DeleteObjectWithPlan(ctx, ref, options)
+	})
 	if err != nil && kind == manifest.KindTenant {
 		return fmt.Errorf("%w\n  to delete a tenant with all its data: bulkhead tenant delete %s --reason TEXT", err, name)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+
+	if flags.dryRun {
+		return a.printApplyResult(result)
+	}
+	a.printWarnings(result.Warnings)
+	return nil
 }
 
 // printObjects prints objects. If single is set, JSON output is one object instead of a list.

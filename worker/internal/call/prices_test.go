@@ -85,3 +85,47 @@ func TestBudgetIsReservedAtMostExpensiveServiceTierUnlessRequestExcludesIt(t *te
 		}
 	}
 }
+
+func TestFreeProviderServesAnyModelUnderBudgetUnlessItHasItsOwnPrice(t *testing.T) {
+	t.Parallel()
+	for model, wantSource := range map[string]string{"tiny": "default@1", "other": "free"} {
+		budget := bulkhead.Money(1_000_000_000_000)
+		f := newFixture(t, fixtureOptions{
+			main:   providerReplying(200, chatCompletionJSON(validUsageJSON)),
+			limits: &manifest.Limits{Daily: &manifest.Window{Cost: &budget}},
+			editTenant: func(cfg *control.TenantConfig) {
+				cfg.Prices.Entries = append(cfg.Prices.Entries, control.Price{Provider: "main", Model: control.AnyModel, PriceBook: "free"})
+				for name := range cfg.Routes {
+					cfg.Routes[name] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: model}}}
+				}
+			},
+		})
+		f.do(testRequest{body: chatBody})
+
+		r := f.lastReceipt(1)
+		if r.Outcome != bulkhead.Served || r.Unpriced || r.PriceBook != wantSource || (r.Cost == 0) != (wantSource == "free") {
+			t.Errorf("%s costs %s by %q, want a price from %q: %s", model, r.Cost, r.PriceBook, wantSource, describeReceipt(r))
+		}
+	}
+}
+
+func TestUntrustedContextWindowDoesNotDiscardReportedUsage(t *testing.T) {
+	t.Parallel()
+	for _, untrusted := range []bool{false, true} {
+		f := newFixture(t, fixtureOptions{
+			main: providerReplying(200, chatCompletionJSON(`{"prompt_tokens":5,"completion_tokens":2000,"total_tokens":2005}`)),
+			editTenant: func(cfg *control.TenantConfig) {
+				cfg.UntrustedContext = map[string]bool{}
+				for name := range cfg.Routes {
+					cfg.Routes[name] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "tiny", Context: 100}}}
+					cfg.UntrustedContext[name] = untrusted
+				}
+			},
+		})
+		f.do(testRequest{body: chatBody})
+
+		if r := f.lastReceipt(1); (r.Usage.Output == 2000) != untrusted {
+			t.Errorf("untrusted = %v: %d output tokens were billed", untrusted, r.Usage.Output)
+		}
+	}
+}

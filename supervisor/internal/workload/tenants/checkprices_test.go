@@ -1,6 +1,8 @@
 package tenants
 
 import (
+	"maps"
+	"strings"
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -31,5 +33,48 @@ func TestTenantCannotOverridePriceOfPlatformGuardrailService(t *testing.T) {
 		if money, _ := bulkhead.ParseMoney(want); got[name] != money.String() {
 			t.Errorf("%s costs %q per token, want %s", name, got[name], want)
 		}
+	}
+}
+
+func TestWorkerGetsFreeAndCatalogPricesWithoutAPriceBook(t *testing.T) {
+	policy := &manifest.Policy{Check: &manifest.ExternalCheck{Provider: "local", Model: "guard"}}
+	prices := newManagerFixture(t, Config{},
+		manifest.Object{Ref: ref(manifest.KindProvider, "", "cloud"), Spec: &manifest.Provider{Preset: "openai", Models: []string{"gpt-5"}}},
+		manifest.Object{Ref: ref(manifest.KindProvider, "", "local"), Spec: &manifest.Provider{Adapter: "echo", Free: true, Models: []string{"m"}}},
+		manifest.Object{Ref: ref(manifest.KindPolicy, "", "house"), Spec: policy},
+	).tenantConfig().Prices
+
+	sources := map[string]string{}
+	for _, price := range prices.Entries {
+		sources[price.Provider+"/"+price.Model], _, _ = strings.Cut(price.PriceBook, "@")
+	}
+	guardrail := control.Policy{Name: "house"}.CheckProviderName()
+	for model, want := range map[string]string{"cloud/gpt-5": "catalog", "local/": "free", guardrail + "/": "free"} {
+		if sources[model] != want {
+			t.Errorf("the price of %s comes from %q, want %q", model, sources[model], want)
+		}
+	}
+	if prices.Currency != "USD" {
+		t.Errorf("currency = %q, want USD", prices.Currency)
+	}
+}
+
+func TestContextWindowInTenantRouteIsUntrustedOnlyIfPlatformPricesTheProvider(t *testing.T) {
+	route := func(owner bulkhead.TenantID, name, provider string) manifest.Object {
+		spec := &manifest.Route{Targets: []manifest.Target{{Provider: provider, Model: "m", Context: 1}}}
+		return manifest.Object{Ref: ref(manifest.KindRoute, owner, name), Spec: spec}
+	}
+	book := &manifest.PriceBook{Currency: "USD", Prices: []manifest.Price{{Provider: "priced", Model: "m", Per: 1, Input: "1", Output: "1"}}}
+	config := newManagerFixture(t, Config{},
+		manifest.Object{Ref: ref(manifest.KindProvider, "", "shared"), Spec: &manifest.Provider{Adapter: "echo"}},
+		manifest.Object{Ref: ref(manifest.KindProvider, "acme", "own"), Spec: &manifest.Provider{Adapter: "echo"}},
+		manifest.Object{Ref: ref(manifest.KindProvider, "acme", "priced"), Spec: &manifest.Provider{Adapter: "echo"}},
+		manifest.Object{Ref: ref(manifest.KindPriceBook, "", "default"), Spec: book},
+		route("", "of-platform", "shared"), route("acme", "to-shared", "shared"),
+		route("acme", "to-own", "own"), route("acme", "to-priced", "priced"),
+	).tenantConfig()
+
+	if want := map[string]bool{"to-shared": true, "to-priced": true}; !maps.Equal(config.UntrustedContext, want) {
+		t.Errorf("routes with an untrusted context window = %v, want %v", config.UntrustedContext, want)
 	}
 }
