@@ -5,8 +5,8 @@
 #   bulkhead weights add tiny FILE.gguf --reason "to try it"
 #
 # and put llama-server on the node's PATH, or list its directory in the node setting `engines`.
-# Tokens are always counted. To charge for them, the current PriceBook needs a price for provider
-# tiny and model tiny. Without a price, a cost limit rejects requests to the model.
+# Tokens are always counted. To charge for them, run `bulkhead prices set tiny/tiny`. Without a price
+# or `free: true` in the Model, a budget rejects requests to the model.
 kind: Tenant
 metadata: {name: library}
 spec: {owner: owner@library.example, cost_center: CC-7, limits: {daily: {tokens: 1000000}}}
