@@ -339,7 +339,7 @@ func TestInvoiceMismatchesSpanningDaysOrFilesAreClassified(t *testing.T) {
 	}
 	expect("the price of one model",
 		compare(t, rows, invoiceRenderersByFormat["Anthropic's usage API"](bills), invoiceRenderersByFormat["Anthropic's costs API"](costlier)),
-		"claude-sonnet-4-5-20250929 price 2026-11-01 30 the same tokens cost 1.111 times the amount in the price book")
+		"claude-sonnet-4-5-20250929 price 2026-11-01 30 the same tokens cost 1.111 times the recorded amount")
 
 	file = invoiceRenderersByFormat["OpenAI's costs"](bills) +
 		"2026-11-01,0.25,usd,1,calls,file search tool calls\n2026-11-01,0E-6176,usd,0,tokens,\"o9, input\"\n"

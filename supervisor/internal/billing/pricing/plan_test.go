@@ -66,7 +66,8 @@ func TestPlanSaysThatAPriceIsOverridden(t *testing.T) {
 }
 
 func TestRemovingThePriceOfACallableModelIsDestructive(t *testing.T) {
-	local, priced, empty := provider("local", localServer), book("default", "USD", price("local/m", "1")), book("default", "USD")
+	local := provider("local", localServer)
+	priced, empty := book("default", "USD", price("local/m", "1")), book("default", "USD")
 	guardrail := object(manifest.KindPolicy, "house", "check: {provider: local, model: m}")
 	for name, tt := range map[string]planTest{
 		"listed model":      {[]string{provider("local", localServer+", models: [m]"), priced}, []string{empty}, "Provider local (m)"},

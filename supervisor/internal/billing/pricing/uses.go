@@ -15,7 +15,7 @@ type modelUse struct {
 	provider manifest.Ref
 	model    string
 	wildcard bool // the first "*" in model stands for any text
-	implied  bool // the use follows from a preset or from a platform route; nobody named this model of this provider
+	implied  bool // the use follows from a preset or a platform route, and no manifest names it
 }
 
 // matches reports whether the use reaches a model of its provider.
