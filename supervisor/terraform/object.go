@@ -144,7 +144,7 @@ func (r *objectResource) find(ctx context.Context, ref manifest.Ref) (manifest.O
 func (r *objectResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
 	ref, err := r.objectRef(req.State.Raw)
 	if err == nil {
-		err = r.client.DeleteObject(ctx, ref)
+		_, err = r.client.DeleteObject(ctx, ref, wire.PlanOptions{})
 	}
 	switch {
 	case err == nil, httpStatusOf(err) == http.StatusNotFound:

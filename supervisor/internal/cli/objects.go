@@ -162,7 +162,7 @@ func (a *app) deleteObject(ctx context.Context, kind manifest.Kind, scope object
 	}
 	ref := manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(scope.tenant), Project: scope.project, Name: name}
 	result, err := a.sendWithConfirmation(ctx, flags, func(options wire.PlanOptions) (wire.Applied, error) {
-		return api.DeleteObjectWithPlan(ctx, ref, options)
+		return api.DeleteObject(ctx, ref, options)
 	})
 	if err != nil && kind == manifest.KindTenant {
 		return fmt.Errorf("%w\n  to delete a tenant with all its data: bulkhead tenant delete %s --reason TEXT", err, name)

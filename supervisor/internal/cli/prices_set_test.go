@@ -9,7 +9,7 @@ import (
 
 const pricedProvidersManifest = `kind: Tenant
 metadata: {name: acme}
-spec: {owner: o@acme.example, limits: {daily: {cost: "5"}}}
+spec: {owner: o@acme.example, cost_center: CC-1, limits: {daily: {cost: "5"}}}
 ---
 kind: Provider
 metadata: {name: openai}

@@ -52,8 +52,9 @@ func (a *app) weightsRemoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return api.DeleteObject(cmd.Context(),
-				manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(tenant), Name: args[0]})
+			ref := manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(tenant), Name: args[0]}
+			_, err = api.DeleteObject(cmd.Context(), ref, wire.PlanOptions{})
+			return err
 		},
 	}
 	c.Flags().StringVar(&tenant, "tenant", "", "tenant that owns the weights (default: shared weights)")

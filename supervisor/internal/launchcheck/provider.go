@@ -165,7 +165,7 @@ func (c *Checker) removeObjects(ctx context.Context, team Team, objects []manife
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	for _, o := range objects {
-		if err := c.cfg.Admin.DeleteObject(ctx, o.Ref); err != nil {
+		if _, err := c.cfg.Admin.DeleteObject(ctx, o.Ref, wire.PlanOptions{}); err != nil {
 			c.addFinding(team, "", "cleaned up", Failed, err.Error())
 		}
 	}

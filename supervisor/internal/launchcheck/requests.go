@@ -123,7 +123,7 @@ func (c *Checker) removeCredentials(ctx context.Context, t Team, testRuns []*env
 		if err != nil && !isNotFound(err) {
 			problems = append(problems, fmt.Sprintf("the keys of service account %s were not revoked: %v", tr.account, err))
 		}
-		err = c.cfg.Admin.DeleteObject(ctx, accountRef(t, tr.account))
+		_, err = c.cfg.Admin.DeleteObject(ctx, accountRef(t, tr.account), wire.PlanOptions{})
 		if err != nil && !isNotFound(err) {
 			problems = append(problems, fmt.Sprintf("service account %s was not deleted: %v", tr.account, err))
 		}

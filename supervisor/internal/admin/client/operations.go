@@ -39,14 +39,8 @@ func (c *Client) Apply(ctx context.Context, req wire.Apply) (wire.Applied, error
 	return sendAndDecode[wire.Applied](ctx, c, post("apply").withBody(req))
 }
 
-// DeleteObject deletes an object that no other object refers to.
-func (c *Client) DeleteObject(ctx context.Context, ref manifest.Ref) error {
-	_, err := c.DeleteObjectWithPlan(ctx, ref, wire.PlanOptions{})
-	return err
-}
-
-// DeleteObjectWithPlan is like DeleteObject, but can preview and confirm the deletion, and returns its plan.
-func (c *Client) DeleteObjectWithPlan(ctx context.Context, ref manifest.Ref, options wire.PlanOptions) (wire.Applied, error) {
+// DeleteObject deletes an object that no other object refers to, or only computes the plan, and returns the plan.
+func (c *Client) DeleteObject(ctx context.Context, ref manifest.Ref, options wire.PlanOptions) (wire.Applied, error) {
 	q := wire.ObjectsQuery{Kind: string(ref.Kind), Tenant: string(ref.Tenant), Project: ref.Project, Name: ref.Name}
 	return sendAndDecode[wire.Applied](ctx, c, del("objects").withQuery(q).withQuery(options))
 }

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	tenantWithBudget    = `{kind: Tenant, metadata: {name: acme}, spec: {owner: o@acme.example, limits: {daily: {cost: "1"}}}}`
-	tenantWithoutBudget = `{kind: Tenant, metadata: {name: globex}, spec: {owner: o@globex.example}}`
+	tenantWithBudget    = `{kind: Tenant, metadata: {name: acme}, spec: {owner: o@acme.example, cost_center: CC-1, limits: {daily: {cost: "1"}}}}`
+	tenantWithoutBudget = `{kind: Tenant, metadata: {name: globex}, spec: {owner: o@globex.example, cost_center: CC-2}}`
 
 	localServer = `adapter: openai, base_url: "http://llm.example/v1"`
 )
