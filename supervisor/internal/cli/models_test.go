@@ -56,7 +56,11 @@ func TestModelsListsCallableModelsWithTheSourceOfEachPrice(t *testing.T) {
 		t.Error("the platform's list has the models of a tenant's provider")
 	}
 
-	got := strings.Join(strings.Fields(s.mustRun("models", "--tenant", "acme")), " ")
+	_, table, footer := s.run("models", "--tenant", "acme")
+	if footer != "Prices are in USD per million tokens.\n" {
+		t.Errorf("the footer is %q", footer)
+	}
+	got := strings.Join(strings.Fields(table), " ")
 	want := "MODEL PROVIDER CONTEXT CAPABILITIES INPUT OUTPUT PRICE SOURCE " +
 		"claude-haiku-4-5 own 200000 tools,images,reasoning 1.00 5.00 " + catalog +
 		" gpt-4o-mini openai 128000 tools,images,pdf 0.15 0.60 " + catalog
@@ -65,7 +69,7 @@ func TestModelsListsCallableModelsWithTheSourceOfEachPrice(t *testing.T) {
 	}
 
 	for format, want := range map[string]string{"wide": "64000", "json": `"input": "1.00"`, "yaml": "price_source: catalog@"} {
-		out := s.mustRun("models", "--tenant", "acme", "--provider", "own", "-o", format)
+		_, out, _ := s.run("models", "--tenant", "acme", "--provider", "own", "-o", format)
 		if !strings.Contains(out, want) || strings.Contains(out, "gpt") {
 			t.Errorf("-o %s:\n%s", format, out)
 		}

@@ -11,7 +11,7 @@ const (
 // AvailableModels lists the model names that clients can call.
 type AvailableModels struct {
 	Currency string           `json:"currency" doc:"ISO 4217 code of all prices."`
-	Models   []AvailableModel `json:"models" doc:"Sorted by model. A route with several targets has one entry for each, in the route's order."`
+	Models   []AvailableModel `json:"models" doc:"Sorted by model, with one entry for each target of a route."`
 }
 
 // AvailableModel describes one target of a model name. Its prices are those of a short prompt in the standard service
@@ -29,6 +29,6 @@ type AvailableModel struct {
 	Output      *bulkhead.Money           `json:"output,omitempty" doc:"Price per million output tokens."`
 	CacheRead   *bulkhead.Money           `json:"cache_read,omitempty" doc:"Price per million cached input tokens."`
 	UnitPrices  map[string]bulkhead.Money `json:"unit_prices,omitempty" doc:"Prices of units other than tokens, such as audio_seconds."`
-	PriceSource string                    `json:"price_source" doc:"A price book version, catalog@DATE, free, unpriced, or by model for a wildcard."`
+	PriceSource string                    `json:"price_source" doc:"A price book version, catalog@DATE, free, unpriced or by model."`
 	Note        string                    `json:"note,omitempty" doc:"The catalog's remark on the price."`
 }
