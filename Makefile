@@ -73,7 +73,7 @@ gpu-if-possible:
 	else echo "Skipping bin/bulkhead-gpu: it needs a C compiler, and only nodes with NVIDIA GPUs use it."; fi
 
 .PHONY: release
-release: build ## Build deb, rpm, tarball, OCI image, SBOM and checksums into dist/ (SIGNING_KEY: SSH key)
+release: build ## Build deb, rpm, tarball, container image, SBOM and checksums into dist/ (SIGNING_KEY: SSH key)
 	scripts/release/build.sh
 
 .PHONY: clean
@@ -111,6 +111,7 @@ race: require-go ## Run the short tests of the request path with the race detect
 SMOKE_TESTS := \
 	TestDocumentedCommandsWork \
 	TestErasureLeavesNoTenantDataOnDisk \
+	TestProvisionedNodesFormClusterWithTLSInAnyOrder \
 	TestRetryWithIdempotencyKeyGetsStoredResponseAfterNodeFailover \
 	TestCreatingOrRevokingAPIKeyTakesEffectOnEveryNode \
 	TestTenantRequestLimitIsEnforcedExactlyAcrossNodesAndFailover \
@@ -149,7 +150,7 @@ check: lint build idps ## Run the long suites below at moderate sizes; takes mor
 	$(MAKE) hosted billing-demo terraform-test
 	$(MAKE) clients SHORT=1
 	$(MAKE) agents AGENTS='claude codex'
-	$(MAKE) browser firstrun packages
+	$(MAKE) browser firstrun packages containers
 
 .PHONY: fuzz
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
@@ -266,3 +267,7 @@ firstrun: ## Run the README's commands in clean containers (root, podman, runc)
 .PHONY: packages
 packages: ## Check that releases are reproducible, then install, upgrade and remove them (root, podman, rpm)
 	scripts/release/packages.sh
+
+.PHONY: containers
+containers: ## Build the Dockerfile and run the compose files for one and three nodes (root, podman, runc)
+	scripts/release/containers.sh

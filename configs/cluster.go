@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -13,24 +14,43 @@ import (
 // maxAdvertisedAddressBytes is the maximum length of an advertised address in bytes.
 const maxAdvertisedAddressBytes = 300
 
-// CheckAdvertise returns an error if c has no address that other nodes could dial.
+// CheckAdvertise returns an *InvalidError if c has no address that other nodes could dial.
 func (c Cluster) CheckAdvertise() error {
 	if c.Advertise == "" {
-		return fmt.Errorf("cluster.advertise: is missing, and cluster.listen (%s) is not an address that other nodes can dial", c.Listen)
+		return Invalidf("cluster.advertise: is missing, and cluster.listen (%s) is not an address that other nodes can dial", c.Listen)
 	}
 	if err := checkDialable(c.Advertise); err != nil {
-		return fmt.Errorf("cluster.advertise: %w", err)
+		return Invalidf("cluster.advertise: %w", err)
 	}
 	return nil
 }
 
-func (v *validator) checkCluster(c Cluster) {
+func (v *validator) checkCluster(s Server) {
+	c := s.withDefaults().Cluster
 	if c.Advertise != "" {
 		if err := checkDialable(c.Advertise); err != nil {
 			v.add("cluster.advertise", err.Error())
 		}
 	}
 	v.checkInt("cluster.raft_multiplier", c.RaftMultiplier, 1, 10)
+
+	if len(c.Join) > 0 && c.Advertise == "" {
+		v.add("cluster.advertise", "is missing: a node that joins a cluster needs an address that the other nodes can dial")
+	}
+	for n, addr := range c.Join {
+		v.checkJoinURL(fmt.Sprintf("cluster.join[%d]", n), addr, s.AllowPlain)
+	}
+}
+
+// checkJoinURL validates the URL of another node's admin port, to which the admin token will be sent.
+func (v *validator) checkJoinURL(field, addr string, allowPlain bool) {
+	u, err := url.Parse(addr)
+	switch {
+	case err != nil || !IsHTTPURL(addr) || addr != u.Scheme+"://"+u.Host:
+		v.add(field, fmt.Sprintf("%.80q is not the URL of an admin port, such as https://n1.example.com:8081", addr))
+	case u.Scheme == "http" && !allowPlain && !isLoopback(u.Hostname()):
+		v.add(field, "would send the admin token unencrypted: use https, or set allow_plain: true")
+	}
 }
 
 func (v *validator) checkLabelsAndCapacity(n Node) {
@@ -50,7 +70,7 @@ func checkDialable(addr string) error {
 	switch {
 	case addrErr != nil || portErr != nil || len(addr) > maxAdvertisedAddressBytes || strings.ContainsFunc(addr, isUnprintable):
 		return fmt.Errorf("%.80q is not an address such as node-1.bank.example:8082", addr)
-	case host == "" || net.ParseIP(host).IsUnspecified():
+	case isWildcard(host):
 		return errors.New("has no specific host: use an address at which the other nodes can reach this node")
 	case n == 0:
 		return errors.New("has port 0: use the port of cluster.listen")

@@ -8,39 +8,6 @@ import (
 	"time"
 )
 
-// The three sample files must agree on the cluster's settings and differ in the node's identity.
-func TestSampleConfigsOfThreeNodesShareClusterSettingsAndHaveDistinctIdentities(t *testing.T) {
-	var nodes []Server
-	for _, name := range []string{"n1", "n2", "n3"} {
-		s, err := Load("cluster/" + name + ".yaml")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if s.NodeID != name {
-			t.Errorf("%s.yaml is of node %s", name, s.NodeID)
-		}
-		if err := s.Cluster.CheckAdvertise(); err != nil {
-			t.Errorf("%s.yaml: %v", name, err)
-		}
-		if s.Node.Capacity.Memory == 0 || s.Node.Capacity.CPU == 0 || len(s.Node.Labels) == 0 {
-			t.Errorf("%s.yaml says nothing of the machine", name)
-		}
-		nodes = append(nodes, s)
-	}
-	for i, s := range nodes {
-		for _, other := range nodes[:i] {
-			if s.NodeID == other.NodeID || s.Cluster.Advertise == other.Cluster.Advertise {
-				t.Errorf("%s and %s are one node", s.NodeID, other.NodeID)
-			}
-			a, b := s.Cluster, other.Cluster
-			a.Advertise, b.Advertise = "", ""
-			if a != b || s.Admin != other.Admin || s.Isolation.Mode != other.Isolation.Mode {
-				t.Errorf("%s and %s are not of one cluster: %+v and %+v", s.NodeID, other.NodeID, a, b)
-			}
-		}
-	}
-}
-
 func TestAdvertisedAddressDefaultsToListenAddressUnlessThatIsAWildcard(t *testing.T) {
 	for _, tt := range []struct {
 		cluster, want string

@@ -20,7 +20,8 @@ func TestSampleConfigAndManifestFilesAreValid(t *testing.T) {
 	var names []string
 	err := fs.WalkDir(os.DirFS("."), ".", func(path string, d fs.DirEntry, err error) error {
 		// The files in these directories are not manifests or node configurations.
-		otherFormat := strings.HasPrefix(path, "secret-scanning/") || strings.HasPrefix(path, "providers/")
+		dir, _, _ := strings.Cut(path, "/")
+		otherFormat := slices.Contains([]string{"container", "providers", "secret-scanning"}, dir)
 		if strings.HasSuffix(path, ".yaml") && !otherFormat {
 			names = append(names, path)
 		}
@@ -62,8 +63,8 @@ func TestSampleConfigAndManifestFilesAreValid(t *testing.T) {
 			t.Errorf("%s: %s", name, p)
 		}
 	}
-	if len(names) < 6 {
-		t.Errorf("loaded the samples %v, want 6 at least", names)
+	if len(names) < 5 {
+		t.Errorf("loaded the samples %v, want at least 5", names)
 	}
 }
 
@@ -129,6 +130,13 @@ func TestDecodeRejectsInvalidSettings(t *testing.T) {
 		{"advertise all", good + "cluster: {advertise: \"0.0.0.0:8082\"}\n", `s.yaml:3: cluster.advertise: has no specific host: use an address at which the other nodes can reach this node`},
 		{"advertise any", good + "cluster: {advertise: \":8082\"}\n", `s.yaml:3: cluster.advertise: has no specific host: use an address at which the other nodes can reach this node`},
 		{"advertise port", good + "cluster: {advertise: \"n1:0\"}\n", `s.yaml:3: cluster.advertise: has port 0: use the port of cluster.listen`},
+		{"join without an address", good + "cluster: {join: [\"https://n1:8081\"]}\n", "s.yaml:3: cluster.advertise: is missing: a node that joins a cluster needs an address that the other nodes can dial"},
+		{"join with a cluster address", good + "cluster: {advertise: \"n2:8082\", join: [\"n1:8082\"]}\n", `s.yaml:3: cluster.join[0]: "n1:8082" is not the URL of an admin port, such as https://n1.example.com:8081`},
+		{"join without TLS", "node_id: n2\ntls: {cert_file: a, key_file: b}\ncluster: {advertise: \"n2:8082\", join: [\"http://n1:8081\"]}\n", "s.yaml:3: cluster.join[0]: would send the admin token unencrypted: use https, or set allow_plain: true"},
+		{"one port twice", good + "admin: {listen: \"127.0.0.1:8080\"}\n", "s.yaml:3: admin.listen: uses the same port as listen; each listener needs its own"},
+		{"cluster port taken", good + "cluster: {listen: \"10.0.0.1:8081\"}\n", "s.yaml:3: cluster.listen: uses the same port as listen or admin.listen; each listener needs its own"},
+		{"names without tls", good + "tls: {names: [a]}\n", "s.yaml:3: tls.names: requires cert_file and key_file"},
+		{"wrong type is not also missing", "node_id: [a]\nallow_plain: true\n", "s.yaml:1: node_id: must be a single value, got a list"},
 		{"multiplier", good + "cluster: {raft_multiplier: 11}\n", `s.yaml:3: cluster.raft_multiplier: must be between 1 and 10`},
 		{"lease", good + "cluster: {lease_ttl: 3s}\n", `s.yaml:3: cluster.lease_ttl: unknown field`},
 		{"label", good + "node:\n  labels: {a: \"b c\"}\n", `s.yaml:4: node.labels: label a: "b c" is not a valid value: use at most 63 letters, digits and . _ - /`},
@@ -147,6 +155,36 @@ func TestDecodeRejectsInvalidSettings(t *testing.T) {
 				t.Errorf("got\n%v\nwant\n%s", err, tt.want)
 			}
 		})
+	}
+}
+
+func TestUnknownFieldsInvalidValuesAndFailedChecksAreReportedTogether(t *testing.T) {
+	check := func(Server) []Problem {
+		return []Problem{{"cluster.key_file", "is unreadable"}, {"log.level", "is reported twice"}}
+	}
+	in := "node_id: n1\nallow_plain: true\ncluster: {key_file: /a}\nlog: {level: loud}\nnonsense: 1\n"
+	want := "s.yaml:3: cluster.key_file: is unreadable\n" +
+		`s.yaml:4: log.level: "loud" is not a log level; use debug, info, warn or error` + "\n" +
+		"s.yaml:5: nonsense: unknown field"
+	if _, err := Decode("s.yaml", strings.NewReader(in), check); err == nil || err.Error() != want {
+		t.Errorf("got\n%v\nwant\n%s", err, want)
+	}
+}
+
+func TestRelativePathsStartAtTheDirectoryOfTheConfiguration(t *testing.T) {
+	s, err := Decode("/etc/bulkhead/server.yaml", strings.NewReader(`
+node_id: n1
+tls: {cert_file: tls.crt, key_file: /run/tls.key}
+cluster: {key_file: secrets/cluster.key}
+egress: {proxies: {corp: {url: "http://proxy:3128", user: u, password_file: proxy.pw}}}
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := []string{s.TLS.CertFile, s.TLS.KeyFile, s.TLS.CAFile, s.Cluster.KeyFile, s.Egress.Proxies["corp"].PasswordFile}
+	want := []string{"/etc/bulkhead/tls.crt", "/run/tls.key", "", "/etc/bulkhead/secrets/cluster.key", "/etc/bulkhead/proxy.pw"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

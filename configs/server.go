@@ -30,6 +30,10 @@ type Server struct {
 type TLS struct {
 	CertFile string `yaml:"cert_file"` // PEM file with the certificate and its chain
 	KeyFile  string `yaml:"key_file"`  // PEM file with the private key
+	// PEM file with the CAs that issued the certificates of this node and of the nodes in cluster.join; default: the system's roots
+	CAFile string `yaml:"ca_file"`
+	// host names and IP addresses for which the certificate must be valid; default: the host of cluster.advertise
+	Names []string `yaml:"names"`
 	// PEM file with the CAs that must have signed the certificates of inference clients; default: no client certificates
 	ClientCAFile string `yaml:"client_ca_file"`
 }
@@ -50,7 +54,10 @@ type Cluster struct {
 	Listen string `yaml:"listen"` // host:port for traffic between nodes
 	// host:port at which other nodes reach this node; default: listen, if that has a specific host
 	Advertise string `yaml:"advertise"`
-	KeyFile   string `yaml:"key_file"` // file with the 32-byte cluster key in hex or base64, mode 0600
+	// admin URLs of members, such as https://n1.example.com:8081; a node with an empty data directory joins their cluster
+	// with its admin token instead of creating a cluster
+	Join    []string `yaml:"join"`
+	KeyFile string   `yaml:"key_file"` // file with the 32-byte cluster key in hex or base64, mode 0600
 	// instead of key_file: name of a systemd credential with the key; default: cluster-key
 	KeyCredential string `yaml:"key_credential"`
 

@@ -1,5 +1,6 @@
-# A production node. Start it with `bulkhead server --config FILE`; unknown fields are errors. All
-# values from `worker` onward are the defaults.
+# An annotated production node. Check it with `bulkhead config validate -c FILE` and start it with
+# `bulkhead server -c FILE`. All values from `worker` onward are the defaults. `bulkhead config init`
+# writes a shorter file together with the certificates and keys; see docs/deploy/cluster.md.
 
 node_id: node-1
 data_dir: /var/lib/bulkhead            # IDs, Raft log, journals and request logs; use a local disk
@@ -7,7 +8,9 @@ data_dir: /var/lib/bulkhead            # IDs, Raft log, journals and request log
 listen: ":8080"                        # host:port of the inference API
 tls:                                   # used for the inference and admin ports
   cert_file: /etc/bulkhead/tls.crt
-  key_file: /etc/bulkhead/tls.key
+  key_file: /etc/bulkhead/tls.key      # must not be accessible to other users
+  # ca_file: /etc/bulkhead/ca.crt      # the issuer of the nodes' certificates; default: the system's roots
+  # names: [gateway.example.com]       # names that the certificate must cover; default: the host of cluster.advertise
 
 admin:
   listen: ":8081"
@@ -15,8 +18,14 @@ admin:
 
 cluster:
   name: bank-prod                      # never change it: encrypted secrets are bound to it
-  # advertise: n1.example:8082         # opens the cluster port so that other nodes can join; see cluster/n1.yaml
+  # advertise: n1.example.com:8082     # address that the other nodes dial; opens the cluster port
+  # join: ["https://n2.example.com:8081"] # members whose cluster this node joins at its first start
+  # raft_multiplier: 1                 # 1 to 10, the same on every node; raise it if machines stall
   key_credential: cluster-key          # a systemd credential; or use key_file: PATH (mode 0600)
+
+node:                                  # properties of this machine that are used to place tenants
+  labels: {zone: a}                    # tenants can require labels with spec.placement.labels
+  capacity: {memory: 0, cpu: 0}        # total for all workers, such as 48GiB and 7.5; 0 = unlimited
 
 slices:                                # total resources of this machine for all tenants' model servers
   cpu: 0                               # cores; 0 = all

@@ -13,19 +13,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// problem is a validation error for the setting with the path field.
-type problem struct{ field, reason string }
-
 // validator collects the problems of a configuration. Each check method validates one section.
-type validator struct{ problems []problem }
+type validator struct{ problems []Problem }
 
-// problems validates s and returns all problems found.
-func (s Server) problems() []problem {
+// problems validates s, runs the checks and returns all problems found.
+func (s Server) problems(checks []Check) []Problem {
 	v := new(validator)
 	v.checkNodeIdentityAndFilePaths(s)
 	v.checkListeners(s)
 	v.checkAccess(s.Access)
-	v.checkCluster(s.Cluster)
+	v.checkCluster(s)
 	v.checkLabelsAndCapacity(s.Node)
 	v.checkModelServerResources(s.Slices)
 	v.checkIsolation(s.Isolation)
@@ -37,11 +34,20 @@ func (s Server) problems() []problem {
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, s.Log.Level) {
 		v.add("log.level", fmt.Sprintf("%.40q is not a log level; use debug, info, warn or error", s.Log.Level))
 	}
+
+	invalid := slices.Clone(v.problems)
+	for _, check := range checks {
+		for _, p := range check(s.withDefaults()) {
+			if !slices.ContainsFunc(invalid, func(known Problem) bool { return known.Field == p.Field }) {
+				v.add(p.Field, p.Reason)
+			}
+		}
+	}
 	return v.problems
 }
 
 func (v *validator) add(field, reason string) {
-	v.problems = append(v.problems, problem{field, reason})
+	v.problems = append(v.problems, Problem{field, reason})
 }
 
 func (v *validator) checkNodeIdentityAndFilePaths(s Server) {
@@ -62,6 +68,9 @@ func (v *validator) checkNodeIdentityAndFilePaths(s Server) {
 	}
 	if s.TLS.ClientCAFile != "" && !s.TLS.Enabled() {
 		v.add("tls.client_ca_file", "requires cert_file and key_file, because client certificates need TLS")
+	}
+	if len(s.TLS.Names) > 0 && !s.TLS.Enabled() {
+		v.add("tls.names", "requires cert_file and key_file")
 	}
 	if s.Cluster.KeyFile != "" && s.Cluster.KeyCredential != "" {
 		v.add("cluster", "must have only one of key_file and key_credential")
@@ -101,7 +110,28 @@ func (v *validator) checkListeners(s Server) {
 				"or set allow_plain: true (`bulkhead dev --allow-plain`)")
 		}
 	}
+
+	if listenersOverlap(s.Admin.Listen, s.Listen) {
+		v.add("admin.listen", "uses the same port as listen; each listener needs its own")
+	}
+	opensClusterPort := s.withDefaults().Cluster.Advertise != ""
+	clusterPortTaken := listenersOverlap(s.Cluster.Listen, s.Listen) || listenersOverlap(s.Cluster.Listen, s.Admin.Listen)
+	if opensClusterPort && clusterPortTaken {
+		v.add("cluster.listen", "uses the same port as listen or admin.listen; each listener needs its own")
+	}
 }
+
+// listenersOverlap reports whether the addresses a and b cannot both be bound.
+func listenersOverlap(a, b string) bool {
+	hostA, portA, errA := net.SplitHostPort(a)
+	hostB, portB, errB := net.SplitHostPort(b)
+	if errA != nil || errB != nil || portA != portB || portA == "0" {
+		return false
+	}
+	return hostA == hostB || isWildcard(hostA) || isWildcard(hostB)
+}
+
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 func isLoopback(host string) bool {
 	return host == "localhost" || net.ParseIP(strings.Trim(host, "[]")).IsLoopback()

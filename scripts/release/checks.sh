@@ -1,9 +1,9 @@
 # shellcheck shell=bash
-# Functions that packages.sh and systemd.sh share. Those scripts define `node ARGS`, which runs the
+# Functions that packages.sh, containers.sh and systemd.sh share. Those scripts define `node ARGS`, which runs the
 # bulkhead CLI against the node, and set $pid to a process in the node's network namespace.
 pid=
 
-die() { echo "packages: $*" >&2; exit 1; }
+die() { echo "$(basename "$0" .sh): $*" >&2; exit 1; }
 
 # await COMMAND repeats a command until it succeeds, for at most two minutes.
 await() {
@@ -13,6 +13,9 @@ await() {
 		sleep 0.2
 	done
 }
+
+# docker_seccomp_profile prints the path of Docker's default seccomp profile.
+docker_seccomp_profile() { echo "$(go mod download -json github.com/moby/profiles/seccomp@v0.3.0 | jq -r .Dir)/default.json"; }
 
 get() { nsenter -t "$pid" -n curl --noproxy '*' -sS --fail-with-body --max-time 120 "$@"; }
 ready() { await get http://127.0.0.1:8081/readyz; }

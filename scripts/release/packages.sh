@@ -118,15 +118,12 @@ mkdir "$work/tar"
 tar -xf "$dist"/*.tar.gz --strip-components 1 -C "$work/tar"
 chroot "$work/tar" /bin/bulkhead --version # This works only if the program is static.
 
+# containers.sh tests the image as a server, with the compose files.
 echo "packages: the image serves requests with Docker's seccomp profile"
-profile=$(go mod download -json github.com/moby/profiles/seccomp@v0.3.0 | jq -r .Dir)/default.json
-podman load -q -i "$dist"/*.oci.tar
-start --security-opt "seccomp=$profile" --pull never localhost/bulkhead
-printed_isolation() { podman logs node | grep 'Tenant isolation:'; }
-await printed_isolation
-printed_isolation
-key=$(sed -n 's/^ACME_PROD_KEY=//p' "/proc/$pid/root/data/dev.env")
+podman load -q -i "$dist"/*.image.tar
+start --security-opt "seccomp=$(docker_seccomp_profile)" --no-healthcheck --pull never localhost/bulkhead \
+	dev --ignore-provider-keys --data /var/lib/bulkhead
+key=$(sed -n 's/^ACME_PROD_KEY=//p' "/proc/$pid/root/var/lib/bulkhead/dev.env")
 check_served
-podman exec node bulkhead tenant list >/dev/null
 stop
 echo "packages: all checks passed"

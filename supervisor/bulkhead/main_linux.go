@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/daemon"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/dev"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/doctor"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/preflight"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 
 	"golang.org/x/term"
@@ -51,7 +52,8 @@ func run() int {
 		Doctor: func(_ context.Context, o cli.DoctorOptions) error {
 			return doctor.Run(o.Config, o.Output == "json", o.Out)
 		},
-		Cluster: daemon.OfflineOps{Version: version},
+		CheckHost: preflight.Check,
+		Cluster:   daemon.OfflineOps{Version: version},
 		PrepareGPUs: func(gid int, cfg configs.Server, out io.Writer) error {
 			return devices.Host{Root: "/", GID: gid, MIG: cfg.Slices.UsesMIG, Out: out}.Prepare()
 		},

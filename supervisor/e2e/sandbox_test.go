@@ -107,7 +107,7 @@ func TestStrictIsolationModeStartsOnlyWithEverySandboxFeature(t *testing.T) {
 		return
 	}
 	result := n.run("", n.Args...)
-	if result.ExitCode != 1 {
+	if result.ExitCode != 2 {
 		t.Errorf("exit %d where %v are missing: %s", result.ExitCode, missing, result.Stderr)
 	}
 	for _, name := range missing {

@@ -28,6 +28,9 @@ type Programs struct {
 	Dev     func(ctx context.Context, opts DevOptions) error
 	Doctor  func(ctx context.Context, opts DoctorOptions) error
 	Cluster ClusterOps
+	// CheckHost returns the problems with the files, directories and addresses that cfg names on this machine.
+	// With createsKey, the file cluster.key_file may be missing. If CheckHost is nil, they are not checked.
+	CheckHost func(cfg configs.Server, createsKey bool) []configs.Problem
 	// PrepareGPUs sets up the machine's GPUs and gives the group gid access to them.
 	PrepareGPUs func(gid int, cfg configs.Server, out io.Writer) error
 	// AlertRules is help text with one line per built-in alert rule.
@@ -80,7 +83,8 @@ func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	var usage *usageError
 	var config configs.Errors
 	isConfigError := errors.As(err, &config) && !errors.Is(err, errInvalidManifest)
-	if errors.As(err, &usage) || isConfigError {
+	var invalid *configs.InvalidError
+	if errors.As(err, &usage) || errors.As(err, &invalid) || isConfigError {
 		return ExitUsage
 	}
 	var node interface{ ExitStatus() int }

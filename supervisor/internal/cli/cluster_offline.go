@@ -17,8 +17,10 @@ import (
 const maxJoinTokenBytes = 16 << 10
 
 // newStoppedNodeCommand returns a command that works on the data directory of a stopped node, which it finds
-// through --config.
-func (a *app) newStoppedNodeCommand(use, short string, run func(cmd *cobra.Command, path string, cfg configs.Server) error) *cobra.Command {
+// through --config. The configuration must pass the checks.
+func (a *app) newStoppedNodeCommand(
+	use, short string, run func(cmd *cobra.Command, path string, cfg configs.Server) error, checks ...configs.Check,
+) *cobra.Command {
 	var path string
 	c := &cobra.Command{
 		Use: use, Short: short, Args: noArgs,
@@ -29,14 +31,14 @@ func (a *app) newStoppedNodeCommand(use, short string, run func(cmd *cobra.Comma
 			if a.daemonEntryPoints.Cluster == nil {
 				return errors.New("this build has no cluster support")
 			}
-			cfg, err := loadConfig(path)
+			cfg, err := loadConfig(path, checks...)
 			if err != nil {
 				return err
 			}
 			return run(cmd, path, cfg)
 		},
 	}
-	c.Flags().StringVar(&path, "config", "", "configuration file of the node (required)")
+	c.Flags().StringVarP(&path, "config", "c", "", "configuration file of the node (required)")
 	return c
 }
 
@@ -62,9 +64,9 @@ and on the new node:       bulkhead cluster join --config FILE --token TOKEN
                            bulkhead server --config FILE
 
 All nodes need the same cluster.name and cluster key. Each needs its own node_id and a
-cluster.listen address that the other nodes can reach.
+cluster.advertise address that the other nodes can reach.
 `, output.Printable(f.ID), output.Printable(f.Node), output.Printable(f.Addr), path))
-		})
+		}, a.hostCheck(true))
 }
 
 func (a *app) clusterJoinCommand() *cobra.Command {
@@ -81,7 +83,7 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 			}
 			return output.Write(a.streams.Out,
 				fmt.Appendf(nil, "node %s has joined; start it with: bulkhead server --config %s\n", output.Printable(cfg.NodeID), path))
-		})
+		}, a.hostCheck(true))
 	c.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if file != "" {
 			return nil
@@ -106,7 +108,7 @@ func (a *app) readJoinToken(token, file string) (string, error) {
 	case file != "":
 		f, err := os.Open(file)
 		if err != nil {
-			return "", fmt.Errorf("open token: %w", err)
+			return "", usageErrorf("open token: %w", err)
 		}
 		defer f.Close()
 		in = f
@@ -117,7 +119,7 @@ func (a *app) readJoinToken(token, file string) (string, error) {
 	}
 	secret := strings.TrimSpace(string(raw))
 	if secret == "" || strings.ContainsAny(secret, " \t\r\n") {
-		return "", errors.New("the token is empty or contains whitespace")
+		return "", usageErrorf("the token is empty or contains whitespace")
 	}
 	return secret, nil
 }

@@ -102,7 +102,7 @@ func TestCommandsForAStoppedNodeDelegateToTheClusterOpsInterface(t *testing.T) {
 	s.mustFail(cli.ExitUsage, "--token is required", "cluster", "join", "--config", path)
 	s.mustFail(cli.ExitUsage, "--token and --token-from cannot be used together", "cluster",
 		"join", "--config", path, "--token", "a", "--token-from", "b")
-	s.mustFail(cli.ExitFailure, "contains whitespace", "cluster", "join", "--config", path, "--token", "a b")
+	s.mustFail(cli.ExitUsage, "contains whitespace", "cluster", "join", "--config", path, "--token", "a b")
 	s.mustFail(cli.ExitUsage,
 		"a subcommand is required: drain, init, join", "cluster")
 	o.err = errors.New("the node runs")

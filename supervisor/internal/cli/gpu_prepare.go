@@ -33,7 +33,7 @@ func (a *app) gpuPrepareCommand() *cobra.Command {
 			return a.daemonEntryPoints.PrepareGPUs(gid, cfg, a.streams.Out)
 		},
 	}
-	c.Flags().StringVar(&path, "config", "/etc/bulkhead/server.yaml", "configuration file of the node")
+	c.Flags().StringVarP(&path, "config", "c", "/etc/bulkhead/server.yaml", "configuration file of the node")
 	c.Flags().StringVar(&group, "group", "bulkhead", "group of the service, which is allowed to create and destroy MIG instances")
 	return c
 }

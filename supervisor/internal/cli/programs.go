@@ -18,21 +18,21 @@ func (a *app) serverCommand() *cobra.Command {
 			if err := requireFlags(cmd, "config"); err != nil {
 				return err
 			}
-			cfg, err := loadConfig(path)
+			cfg, err := loadConfig(path, a.hostCheck(false))
 			if err != nil {
 				return err
 			}
 			return a.daemonEntryPoints.Server(cmd.Context(), cfg)
 		},
 	}
-	c.Flags().StringVar(&path, "config", "", "configuration file of the node (required)")
+	c.Flags().StringVarP(&path, "config", "c", "", "configuration file of the node (required)")
 	return c
 }
 
 // loadConfig loads a node's configuration. It reports every failure as a usage error, so that a service
 // manager knows that a restart will not help.
-func loadConfig(path string) (configs.Server, error) {
-	cfg, err := configs.Load(path)
+func loadConfig(path string, checks ...configs.Check) (configs.Server, error) {
+	cfg, err := configs.Load(path, checks...)
 	if err != nil {
 		return cfg, &usageError{err}
 	}
@@ -105,7 +105,7 @@ func (a *app) doctorCommand() *cobra.Command {
 			return a.daemonEntryPoints.Doctor(cmd.Context(), opts)
 		},
 	}
-	c.Flags().StringVar(&path, "config", "", "check against this node configuration")
+	c.Flags().StringVarP(&path, "config", "c", "", "check against this node configuration")
 	launch.addFlags(c)
 	return c
 }

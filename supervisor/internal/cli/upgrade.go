@@ -44,7 +44,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 		},
 	}
 	c.Flags().Bool("check", false, "only check; new versions are installed with your package manager (required)")
-	c.Flags().StringVar(&path, "config", "", "node configuration file to validate with this build")
+	c.Flags().StringVarP(&path, "config", "c", "", "node configuration file to validate with this build")
 	return c
 }
 

@@ -88,7 +88,7 @@ func TestMistypedCommandsAndArgumentsGetDidYouMeanSuggestions(t *testing.T) {
 	s, _ := startNode(t)
 	for args, want := range map[string]string{
 		"kye list": "did you mean bulkhead key", "key lst": "bulkhead key list?",
-		"init": "did you mean bulkhead dev or bulkhead cluster init?", "drain n1 --wait": "did you mean bulkhead cluster drain?",
+		"init": "bulkhead config init", "drain n1 --wait": "did you mean bulkhead cluster drain?",
 		"route create fast": "run bulkhead apply -f FILE", "delete key key_1": "use bulkhead key revoke",
 		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean --file configs/acme.yaml?",
 		"explain Rout": "unknown kind", "explain Route.target": "its fields are targets, order",

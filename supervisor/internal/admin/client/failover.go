@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"net"
 	"net/http"
@@ -22,6 +23,9 @@ const (
 
 	// unresponsiveNodeResponseTimeout is how long a node whose probe timed out has to start its response.
 	unresponsiveNodeResponseTimeout = 10 * time.Second
+
+	// maxReadinessReasonBytes limits how much of the response to a failed readiness probe is reported.
+	maxReadinessReasonBytes = 300
 )
 
 var errUnresponsive = errors.New("the node accepts connections but does not respond")
@@ -102,9 +106,9 @@ func (c *Client) candidateAddrs(ctx context.Context) iter.Seq2[string, bool] {
 
 		var notReady, unresponsive []string
 		for _, addr := range addrs {
-			ready, err := c.isReady(ctx, addr)
+			err := c.CheckReady(ctx, addr)
 			switch {
-			case ready:
+			case err == nil:
 				if !yield(addr, false) {
 					return
 				}
@@ -122,22 +126,27 @@ func (c *Client) candidateAddrs(ctx context.Context) iter.Seq2[string, bool] {
 	}
 }
 
-// isReady probes whether the node at addr can serve requests, without sending the token. It returns
-// an error if the node does not respond.
-func (c *Client) isReady(ctx context.Context, addr string) (bool, error) {
+// CheckReady returns nil if the node at addr can serve requests, and otherwise the reason why it cannot.
+// It does not send the token, and waits at most two seconds.
+func (c *Client) CheckReady(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, readinessProbeTimeout)
 	defer cancel()
 
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, addr+"/readyz", nil)
 	if err != nil {
-		return false, err
+		return fmt.Errorf("create request: %w", err)
 	}
 	resp, err := c.httpClient.Do(req)
 	if err != nil {
-		return false, err
+		return c.explainConnectionError(addr, err)
 	}
-	resp.Body.Close()
-	return resp.StatusCode == http.StatusOK, nil
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusOK {
+		return nil
+	}
+
+	reason, _ := io.ReadAll(io.LimitReader(resp.Body, maxReadinessReasonBytes)) // A partial reason is good enough.
+	return fmt.Errorf("%s: %s", resp.Status, replaceUnprintable(strings.Join(strings.Fields(string(reason)), " ")))
 }
 
 // tryNode sends req to one address. It returns a *retryableError if another node may be tried. An

@@ -22,9 +22,9 @@ import (
 // openAdminPort listens on the admin port. Run starts the server for it.
 func (n *Node) openAdminPort() error {
 	var err error
-	n.adminListener, err = net.Listen("tcp", n.cfg.Admin.Listen)
+	n.adminListener, err = listen("admin.listen", n.cfg.Admin.Listen)
 	if err != nil {
-		return fmt.Errorf("open the admin port: %w", err)
+		return err
 	}
 	n.onClose(func() { n.adminListener.Close() })
 	return nil

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster"
@@ -44,8 +43,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// nodeOpenTimeout limits how long Open may take. It is generous because it only has to catch hangs.
-const nodeOpenTimeout = time.Minute
+// raftOpenTimeout limits how long creating or opening the Raft log may take. It is generous because it
+// only has to catch hangs.
+const raftOpenTimeout = time.Minute
 
 // maxSocketDirLen is the maximum length in bytes of the socket directory's path. It leaves room
 // for file names within the 107 bytes that the path of a Unix socket may have.
@@ -125,7 +125,8 @@ type Options struct {
 	SimulatedHistory HistoryFunc
 }
 
-// Open creates a node and opens its ports, without serving yet. If it fails, it closes everything
+// Open creates a node and opens its ports, without serving yet. cfg must have passed preflight.Check.
+// A new node with cluster.join waits until it has joined or ctx ends. If Open fails, it closes everything
 // that it has opened. A data directory in another format is refused before anything is written.
 func Open(ctx context.Context, cfg configs.Server, opts Options) (*Node, error) {
 	log, err := newLogger(cfg.Log.Level)
@@ -144,12 +145,11 @@ func Open(ctx context.Context, cfg configs.Server, opts Options) (*Node, error) 
 		fatalErrors:        make(chan error, 1),
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, nodeOpenTimeout)
-	defer cancel()
 	steps := []func() error{
 		n.makeDirectories,
 		n.openSpawner,
 		func() error { return n.loadClusterKey(opts.CreateKey) },
+		func() error { return n.joinCluster(ctx) },
 		func() error { return n.loadIdentity(ctx) },
 		n.openTransport,
 		n.openReplicaStore,
@@ -223,12 +223,12 @@ func (n *Node) isLeader() bool {
 // path is too long for Unix sockets, it also creates a temporary directory for them.
 func (n *Node) makeDirectories() error {
 	dataDir := n.cfg.DataDir
-	if err := PrepareDataDir(dataDir); err != nil {
+	if err := member.PrepareDataDir(dataDir); err != nil {
 		return err
 	}
 	for _, name := range []string{pluginBlobClass, weights.Class, usageBlobClass, auditBlobClass, spawnScratchDir} {
 		if err := os.MkdirAll(filepath.Join(dataDir, name), 0o700); err != nil {
-			return explainDataDirError(dataDir, fmt.Errorf("create directory: %w", err))
+			return fmt.Errorf("create directory: %w", err)
 		}
 	}
 
@@ -245,39 +245,16 @@ func (n *Node) makeDirectories() error {
 	return nil
 }
 
-// PrepareDataDir creates dataDir as Open would, for callers that have to write to it first.
-func PrepareDataDir(dataDir string) error {
-	return explainDataDirError(dataDir, member.PrepareDataDir(dataDir))
-}
-
-// CheckDataDir returns the error with which Open would refuse the format of dataDir. It writes nothing.
-func CheckDataDir(dataDir string) error {
-	return explainDataDirError(dataDir, member.CheckFormat(dataDir))
-}
-
-// explainDataDirError adds an exit status or a hint to an error about dataDir. err may be nil.
-func explainDataDirError(dataDir string, err error) error {
+// listen opens the port of a setting. Only a port that is in use may become available by itself.
+func listen(setting, addr string) (net.Listener, error) {
+	listener, err := net.Listen("tcp", addr)
 	switch {
-	case errors.Is(err, member.ErrIncompatibleFormat):
-		return &exitError{err, exitBadConfig}
+	case errors.Is(err, fs.ErrPermission):
+		return nil, configs.Invalidf("%s: %w; ports below 1024 need CAP_NET_BIND_SERVICE", setting, err)
 	case err != nil:
-		return fmt.Errorf("%w%s", err, dataDirOwnerHint(dataDir, err))
+		return nil, fmt.Errorf("%s: %w", setting, err)
 	}
-	return nil
-}
-
-// dataDirOwnerHint returns advice to append to err if it is a permission error and the data directory
-// belongs to another user. That happens after root has started the node once.
-func dataDirOwnerHint(dataDir string, err error) string {
-	info, statErr := os.Stat(dataDir)
-	if !errors.Is(err, fs.ErrPermission) || statErr != nil {
-		return ""
-	}
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || int(stat.Uid) == os.Geteuid() {
-		return ""
-	}
-	return fmt.Sprintf(" (%s belongs to uid %d; choose another data directory: data_dir, or `bulkhead dev --data`)", dataDir, stat.Uid)
+	return listener, nil
 }
 
 // openTelemetry starts the export of traces and metrics. It is opened before the workers so that
@@ -292,7 +269,7 @@ func (n *Node) openTelemetry() error {
 		Log:       n.log.Named("telemetry"),
 	})
 	if err != nil {
-		return &exitError{err, exitBadConfig}
+		return &configs.InvalidError{Err: err}
 	}
 	n.onClose(n.telemetry.Close)
 	return nil

@@ -88,9 +88,9 @@ type gatewayDeps struct {
 
 // newGateway listens on cfg.Listen and returns a gateway for that listener.
 func newGateway(cfg *configs.Server, deps gatewayDeps) (*gateway.Gateway, error) {
-	listener, err := net.Listen("tcp", cfg.Listen)
+	listener, err := listen("listen", cfg.Listen)
 	if err != nil {
-		return nil, fmt.Errorf("open the data port: %w", err)
+		return nil, err
 	}
 
 	limits := cfg.Gateway

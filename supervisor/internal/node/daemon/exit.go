@@ -1,9 +1,8 @@
 package daemon
 
 // Exit statuses of the process. They tell the service manager whether to restart the node; see
-// configs/systemd.
+// configs/systemd. An error of type *configs.InvalidError leads to status 2.
 const (
-	exitBadConfig   = 2 // the configuration, the cluster key or the data directory is wrong
 	exitDiskStalled = 3 // the node stopped itself because its disk failed; a restart may help
 	exitExpelled    = 4 // the node was removed or its disk was rolled back; it must not restart
 )

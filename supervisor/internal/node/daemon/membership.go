@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 
@@ -75,6 +74,9 @@ func (d *peerDirectory) resolve(node string) (addr string, ok bool) {
 
 // loadIdentity reads the node's membership. A node without one becomes a cluster of one.
 func (n *Node) loadIdentity(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, raftOpenTimeout)
+	defer cancel()
+
 	identity, err := member.Open(n.cfg.DataDir)
 	if errors.Is(err, member.ErrNotMember) {
 		setup := member.Setup{Config: n.cfg, Version: n.version}
@@ -85,9 +87,6 @@ func (n *Node) loadIdentity(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
-	}
-	if identity.NodeID != n.cfg.NodeID {
-		return fmt.Errorf("the data directory belongs to node %s, but node_id is %s", identity.NodeID, n.cfg.NodeID)
 	}
 	n.peers.identity = identity
 	return nil
@@ -108,9 +107,9 @@ func (n *Node) openTransport() error {
 	}
 	var err error
 	if n.cfg.Cluster.Advertise != "" {
-		cfg.Listener, err = net.Listen("tcp", n.cfg.Cluster.Listen)
+		cfg.Listener, err = listen("cluster.listen", n.cfg.Cluster.Listen)
 		if err != nil {
-			return fmt.Errorf("open the cluster port: %w", err)
+			return err
 		}
 	}
 	n.transport, err = transport.New(cfg)
@@ -138,6 +137,9 @@ func (n *Node) openTransport() error {
 
 // openCluster opens the Raft log and applies it.
 func (n *Node) openCluster(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, raftOpenTimeout)
+	defer cancel()
+
 	n.apiKeyTable = keytable.NewTable()
 	onApply := func(st *state.State) {
 		n.peers.state.Store(st)
@@ -174,7 +176,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return n.checkClusterKey()
 	}
 	if err := n.cfg.Cluster.CheckAdvertise(); err != nil {
-		return &exitError{fmt.Errorf("this node depends on other members, or its Raft log is missing: %w", err), exitBadConfig}
+		return fmt.Errorf("this node has other members in its cluster, or its Raft log is missing: %w", err)
 	}
 	return nil
 }

@@ -106,8 +106,8 @@ func TestServerRefusesDataDirectoryInOldFormatAndLeavesItUnchanged(t *testing.T)
 	}
 
 	err := Serve(t.Context(), cfg, "test")
-	if exit, ok := errors.AsType[*exitError](err); !ok || exit.status != exitBadConfig || !errors.Is(err, member.ErrIncompatibleFormat) {
-		t.Errorf("got %v, want ErrIncompatibleFormat with exit status %d", err, exitBadConfig)
+	if _, ok := errors.AsType[*configs.InvalidError](err); !ok || !errors.Is(err, member.ErrIncompatibleFormat) {
+		t.Errorf("got %v, want ErrIncompatibleFormat as a configuration error", err)
 	}
 	if files, _ := filepath.Glob(filepath.Join(cfg.DataDir, "*")); len(files) != 1 {
 		t.Errorf("the directory now contains %q", files)

@@ -22,9 +22,13 @@ const workerStopTimeout = 4 * time.Second
 // Serve runs a node with the given configuration until ctx ends.
 func Serve(ctx context.Context, cfg configs.Server, version string) error {
 	n, err := Open(ctx, cfg, Options{Version: version})
+	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return nil // stopped while waiting to join
+	}
 	if err != nil {
 		return err
 	}
+
 	// Hooks of certbot and logrotate send SIGHUP. The node reloads changed files without it.
 	signal.Ignore(syscall.SIGHUP)
 	return n.Run(ctx)

@@ -3,13 +3,13 @@ package daemon
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
@@ -34,17 +34,18 @@ func (n *Node) loadClusterKey(create bool) error {
 		clear(key)
 	}
 	if err != nil {
-		return &exitError{fmt.Errorf("%w; every node needs the cluster key (see docs/deploy/cluster.md)", err), exitBadConfig}
+		return &configs.InvalidError{Err: err}
 	}
 	return nil
 }
 
-// checkClusterKey returns an error with an exit status if the cluster key does not open the secrets
+// checkClusterKey returns a *configs.InvalidError if the cluster key does not open the secrets
 // in the state. It tries the key of the certificate authority, which every cluster has.
 func (n *Node) checkClusterKey() error {
 	info, _ := n.view().Cluster()
 	if _, err := n.secretBox.Reseal(member.CAContext(info.ID), info.CAKey); err != nil {
-		return &exitError{errors.New("the cluster key or cluster.name of this node does not match its data"), exitBadConfig}
+		return configs.Invalidf("the cluster key or cluster.name does not match the data in %s; "+
+			"use the key and the name with which the cluster was created", n.cfg.DataDir)
 	}
 	return nil
 }

@@ -2,7 +2,9 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -10,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
@@ -31,6 +34,9 @@ func (n *Node) openSpawner() error {
 		ScratchDir:   filepath.Join(n.cfg.DataDir, spawnScratchDir),
 		Log:          n.log.Named("spawner"),
 	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return configs.Invalidf("%w; install bulkhead-worker in the same directory as bulkhead", err)
+	}
 	if err != nil {
 		return err
 	}
@@ -43,8 +49,8 @@ func (n *Node) openSpawner() error {
 		}
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("isolation: the configuration requires layers that this host does not provide: %s; "+
-			"see `bulkhead doctor`, or set isolation.mode: best-effort", strings.Join(missing, ", "))
+		return configs.Invalidf("isolation: the configuration requires layers that this host does not provide: %s; "+
+			"run `bulkhead doctor` and see docs/deploy/requirements.md, or set isolation.mode: best-effort", strings.Join(missing, ", "))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/daemon"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
@@ -108,11 +109,11 @@ func newLocalCluster(opts Options) (*localCluster, error) {
 // checkDataDirFormats returns an error if a node's data directory has the format of an incompatible Bulkhead version.
 // It runs before anything is written.
 func (c *localCluster) checkDataDirFormats() error {
-	if err := daemon.CheckDataDir(c.dataDir); err != nil {
+	if err := member.CheckFormat(c.dataDir); err != nil {
 		return err
 	}
 	for _, node := range c.nodes {
-		if err := daemon.CheckDataDir(node.dir); err != nil {
+		if err := member.CheckFormat(node.dir); err != nil {
 			return err
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 )
 
@@ -288,7 +288,7 @@ func TestDataDirectoryInOldFormatIsRefusedAndLeftUnchanged(t *testing.T) {
 		before := listTree(t, dataDir)
 
 		err := Run(t.Context(), testOptions(dataDir, tc.nodes, io.Discard))
-		if !errors.Is(err, member.ErrIncompatibleFormat) || !strings.Contains(err.Error(), "earlier build") {
+		if _, ok := errors.AsType[*configs.InvalidError](err); !ok || !strings.Contains(err.Error(), "earlier build") {
 			t.Errorf("%+v: got error %v", tc, err)
 		}
 		if after := listTree(t, dataDir); !slices.Equal(before, after) {

@@ -12,9 +12,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/daemon"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/demo"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -36,17 +38,17 @@ func checkDataDirPurpose(opts Options) error {
 	holdsNode := exists("cluster") || exists("node1")
 	switch {
 	case opts.Demo && holdsNode && !holdsDemo:
-		return fmt.Errorf("%s holds the data of another node, and the demo would add simulated usage to it; "+
+		return configs.Invalidf("%s holds the data of another node, and the demo would add simulated usage to it; "+
 			"choose another directory with --data", opts.Data)
 	case !opts.Demo && holdsDemo:
-		return fmt.Errorf("%s holds the simulated data of the demo; add --demo, or choose another directory with --data", opts.Data)
+		return configs.Invalidf("%s holds the simulated data of the demo; add --demo, or choose another directory with --data", opts.Data)
 	}
 	return nil
 }
 
 // markDemoDataDir creates dataDir with the demo's marker file.
 func markDemoDataDir(dataDir string) error {
-	if err := daemon.PrepareDataDir(dataDir); err != nil {
+	if err := member.PrepareDataDir(dataDir); err != nil {
 		return err
 	}
 	const text = "All usage in this directory was simulated by `bulkhead dev --demo`.\n"

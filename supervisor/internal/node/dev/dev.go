@@ -20,6 +20,8 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/preflight"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
@@ -53,6 +55,13 @@ func Run(ctx context.Context, opts Options) error {
 	if err := checkDataDirPurpose(opts); err != nil {
 		return err
 	}
+
+	// The first node of a cluster has the same addresses and the same parent directory as a single node.
+	checkHost := func(cfg configs.Server) []configs.Problem { return preflight.Check(cfg, true) }
+	if err := singleNodeConfig(opts).Validate(checkHost); err != nil {
+		return err
+	}
+
 	if opts.Demo {
 		return runDemo(ctx, opts)
 	}

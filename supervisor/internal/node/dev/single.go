@@ -64,11 +64,8 @@ func singleNodeConfig(opts Options) configs.Server {
 	return cfg
 }
 
-// openNode validates cfg and opens a node in this process.
+// openNode opens a node in this process.
 func openNode(ctx context.Context, cfg configs.Server, opts daemon.Options) (*daemon.Node, error) {
-	if err := cfg.Validate(); err != nil {
-		return nil, err
-	}
 	node, err := daemon.Open(ctx, cfg, opts)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("%w; choose other ports with --listen and --admin-listen", err)

@@ -59,8 +59,8 @@ func Run(cfg configs.Server, asJSON bool, out io.Writer) error {
 	}
 
 	if slices.ContainsFunc(checks, func(c Check) bool { return c.Required && !c.On }) {
-		return fmt.Errorf("this host lacks isolation features that isolation.mode: %s requires (the default without --config is %s); "+
-			"enable the layers that are required but off, or use %s, as bulkhead dev does", cfg.Isolation.Mode, configs.Defaults().Isolation.Mode, configs.BestEffort)
+		return fmt.Errorf("this host lacks sandbox layers that the configuration requires (isolation.mode: %s); "+
+			"see docs/deploy/requirements.md, or set isolation.mode: %s as `bulkhead dev` does", cfg.Isolation.Mode, configs.BestEffort)
 	}
 	return nil
 }

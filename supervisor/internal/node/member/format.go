@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
@@ -23,8 +24,8 @@ var dataSubdirs = []string{"cluster", "member", "tenants", "shares", "audit", "u
 // ErrIncompatibleFormat is wrapped by the error for a data directory that this build cannot use.
 var ErrIncompatibleFormat = errors.New("incompatible data directory")
 
-// CheckFormat returns an error that wraps ErrIncompatibleFormat if dataDir holds data in another
-// format than this build's. A missing or unused directory is compatible. CheckFormat writes nothing.
+// CheckFormat returns a *configs.InvalidError that wraps ErrIncompatibleFormat if dataDir holds data
+// in another format than this build's. A missing or unused directory is compatible. It writes nothing.
 func CheckFormat(dataDir string) error {
 	_, err := hasCurrentFormatFile(dataDir)
 	return err
@@ -54,7 +55,7 @@ func hasCurrentFormatFile(dataDir string) (marked bool, err error) {
 	case err == nil && string(format) == currentDataDirFormat:
 		return true, nil
 	case err == nil:
-		return false, fmt.Errorf("%w: %s has the format %.60q, but this build supports %q; nothing was changed. "+
+		return false, configs.Invalidf("%w: %s has the format %.60q, but this build supports %q; nothing was changed. "+
 			"Run the build that wrote it", ErrIncompatibleFormat, dataDir, format, currentDataDirFormat)
 	case !errors.Is(err, fs.ErrNotExist):
 		return false, fmt.Errorf("read the format of the data directory: %w", err)
@@ -62,7 +63,7 @@ func hasCurrentFormatFile(dataDir string) (marked bool, err error) {
 
 	for _, name := range dataSubdirs {
 		if info, err := os.Stat(filepath.Join(dataDir, name)); err == nil && info.IsDir() {
-			return false, fmt.Errorf("%w: %s was written by an earlier build of Bulkhead, whose data this build cannot read; "+
+			return false, configs.Invalidf("%w: %s was written by an earlier build of Bulkhead, whose data this build cannot read; "+
 				"nothing was changed. Move the directory away or choose another one (data_dir, or `bulkhead dev --data`), "+
 				"then apply your manifests again", ErrIncompatibleFormat, dataDir)
 		}

@@ -92,7 +92,7 @@ func (s Setup) checkSoleMember(ctx context.Context, identity *Identity) error {
 }
 
 func (s Setup) alreadyMemberError(identity *Identity) error {
-	return fmt.Errorf("%s already belongs to node %s of cluster %s", s.Config.DataDir, identity.NodeID, identity.ClusterID)
+	return configs.Invalidf("%s already belongs to node %s of cluster %s", s.Config.DataDir, identity.NodeID, identity.ClusterID)
 }
 
 // openRaft opens the node's Raft log without a network. If there is no log, it starts a cluster
@@ -185,7 +185,7 @@ func OpenCA(box *seal.Box, c state.Cluster) (*ca.CA, error) {
 func (s Setup) Join(ctx context.Context, token string, addrs []string) error {
 	parsedToken, err := ca.ParseToken(token)
 	if err != nil {
-		return err
+		return &configs.InvalidError{Err: err}
 	}
 	if err := s.Config.Cluster.CheckAdvertise(); err != nil {
 		return err
@@ -235,7 +235,7 @@ func (s Setup) Join(ctx context.Context, token string, addrs []string) error {
 // cluster rejects the request or if it is unknown whether the request was executed.
 func (s Setup) requestJoin(ctx context.Context, c transport.JoinConfig, addrs []string) (transport.JoinResult, error) {
 	if len(addrs) == 0 {
-		return transport.JoinResult{}, errors.New("the token contains no address; specify one with --peer HOST:PORT")
+		return transport.JoinResult{}, configs.Invalidf("the token contains no address; specify one with --peer HOST:PORT")
 	}
 	var failures []error
 	for _, addr := range addrs {
@@ -323,7 +323,7 @@ func (s Setup) prepareEmptyDataDir() error {
 		return err
 	}
 	if _, err := os.Stat(RaftDir(s.Config.DataDir)); err == nil {
-		return fmt.Errorf("%s holds cluster state; a node that joins needs an empty data directory", s.Config.DataDir)
+		return configs.Invalidf("%s holds cluster state; a node that joins needs an empty data directory", s.Config.DataDir)
 	}
 	return nil
 }
@@ -332,7 +332,13 @@ func (s Setup) keySource(create bool) seal.Source {
 	return seal.Source{File: s.Config.Cluster.KeyFile, Credential: s.Config.Cluster.KeyCredential, Create: create}
 }
 
-func (s Setup) loadClusterKey(create bool) ([]byte, error) { return s.keySource(create).Load() }
+func (s Setup) loadClusterKey(create bool) ([]byte, error) {
+	key, err := s.keySource(create).Load()
+	if err != nil {
+		return nil, &configs.InvalidError{Err: err}
+	}
+	return key, nil
+}
 
 // NextKey returns the content of a key file with a new and the current cluster key; see seal.Box.NextKeyFile.
 func (s Setup) NextKey() ([]byte, error) {
@@ -366,7 +372,8 @@ func (s Setup) storeClusterKey(key []byte) error {
 	case err == nil && bytes.Equal(existing, key):
 		return nil
 	case err == nil:
-		return errors.New("this node's cluster key is not the cluster's; install the cluster's key or remove the key file")
+		return configs.Invalidf("this node's cluster key is not the cluster's; install the cluster's key, " +
+			"remove the node with `bulkhead cluster remove`, empty its data directory and join again")
 	case s.Config.Cluster.KeyFile == "" || !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
