@@ -136,7 +136,7 @@ func TestDecodeRejectsInvalidSettings(t *testing.T) {
 		{"one port twice", good + "admin: {listen: \"127.0.0.1:8080\"}\n", "s.yaml:3: admin.listen: uses the same port as listen; each listener needs its own"},
 		{"cluster port taken", good + "cluster: {listen: \"10.0.0.1:8081\"}\n", "s.yaml:3: cluster.listen: uses the same port as listen or admin.listen; each listener needs its own"},
 		{"names without tls", good + "tls: {names: [a]}\n", "s.yaml:3: tls.names: requires cert_file and key_file"},
-		{"wrong type is not also missing", "node_id: [a]\nallow_plain: true\n", "s.yaml:1: node_id: must be a single value, got a list"},
+		{"wrong type is not also missing", "node_id: [a]\nallow_plain: true\n", "s.yaml:1: node_id: must be text, got a list (quote it if it is text)"},
 		{"multiplier", good + "cluster: {raft_multiplier: 11}\n", `s.yaml:3: cluster.raft_multiplier: must be between 1 and 10`},
 		{"lease", good + "cluster: {lease_ttl: 3s}\n", `s.yaml:3: cluster.lease_ttl: unknown field`},
 		{"label", good + "node:\n  labels: {a: \"b c\"}\n", `s.yaml:4: node.labels: label a: "b c" is not a valid value: use at most 63 letters, digits and . _ - /`},
