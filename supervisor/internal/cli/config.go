@@ -5,7 +5,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/provision"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/provision"
 	"github.com/spf13/cobra"
 )
 

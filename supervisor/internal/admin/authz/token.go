@@ -1,7 +1,6 @@
 package authz
 
 import (
-	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
@@ -68,7 +67,7 @@ func createToken(path string) (string, error) {
 		return "", fmt.Errorf("create token file: %w", err)
 	}
 
-	secret := "bha_" + strings.ToLower(rand.Text()+rand.Text())
+	secret := wire.GenerateToken()
 	_, err = io.WriteString(f, secret+"\n")
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err != nil {

@@ -2,15 +2,20 @@ package wire
 
 import (
 	"bytes"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
 	"runtime"
+	"strings"
 	"syscall"
 )
 
 // maxTokenFileBytes is the maximum size of a token file in bytes.
 const maxTokenFileBytes = 1024
+
+// GenerateToken returns a new random admin token.
+func GenerateToken() string { return "bha_" + strings.ToLower(rand.Text()+rand.Text()) }
 
 // ReadToken returns the token in the file at path, without surrounding white space. It fails unless
 // the file is a regular file that only its owner can access. It checks the open file, not the path,

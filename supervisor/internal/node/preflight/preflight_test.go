@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/provision"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/provision"
 )
 
 // validConfig returns the configuration of the second node of a new cluster, and the directory of the cluster's files.

@@ -23,7 +23,7 @@ import (
 	"text/template"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
@@ -124,17 +124,19 @@ func (w *writer) writeSharedSecrets() error {
 		if len(copies) > 0 {
 			return configs.Invalidf("%s is missing, but %s exists; restore it from that copy", w.path(name), w.path(copies[0]))
 		}
-		if name != caCertFile {
-			w.created = append(w.created, name)
-		}
 	}
 
+	if !w.exists(ClusterKeyFile) {
+		w.created = append(w.created, ClusterKeyFile)
+	}
 	key, err := seal.Source{File: w.path(ClusterKeyFile), Create: true}.Load()
 	if err != nil {
 		return err
 	}
 	clear(key)
-	if _, err := authz.OpenToken(w.path(adminTokenFile)); err != nil {
+
+	err = w.create(adminTokenFile, secretMode, func() ([]byte, error) { return []byte(wire.GenerateToken() + "\n"), nil })
+	if err != nil {
 		return err
 	}
 	return w.writeAuthority()
