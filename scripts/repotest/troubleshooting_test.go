@@ -39,7 +39,7 @@ func TestTroubleshootingGuideListsEveryInternalAndUnavailableErrorCode(t *testin
 
 func TestTroubleshootingGuideListsEveryProcessExitStatus(t *testing.T) {
 	constant := regexp.MustCompile(`(?m)^\s+[eE]xit[A-Z]\w+\s+= (\d)`)
-	var statuses []string
+	statuses := []string{"2"} // The CLI returns this one for a configuration error.
 	for name, text := range readFiles(t, ".go") {
 		if strings.HasPrefix(name, "supervisor/internal/node/daemon/") {
 			for _, match := range constant.FindAllStringSubmatch(text, -1) {

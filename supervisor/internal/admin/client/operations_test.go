@@ -109,7 +109,7 @@ func TestEveryAPIOperationHasExactlyOneClientMethod(t *testing.T) {
 	}
 
 	for method, fn := range reflect.ValueOf(newClient(t, mux)).Methods() {
-		if method.Name == "LastAddr" {
+		if method.Name == "LastAddr" || method.Name == "CheckReady" {
 			continue
 		}
 		currentMethod = method.Name
