@@ -96,7 +96,7 @@ build_image
 
 echo "containers: the sandbox layers are as documented"
 expect_missing_layers "uid cgroup"
-expect_missing_layers "uid userns mount pid net ipc uts cgroup" --security-opt "seccomp=$DOCKER_PROFILE"
+expect_missing_layers "uid userns pid net ipc uts mount cgroup" --security-opt "seccomp=$DOCKER_PROFILE"
 expect_missing_layers "uid cgroup" --security-opt seccomp=unconfined --security-opt no-new-privileges --cap-drop all
 expect_missing_layers "cgroup" --security-opt seccomp=unconfined --user 0
 expect_missing_layers "" --privileged --user 0
