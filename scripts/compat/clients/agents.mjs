@@ -33,8 +33,10 @@ const headlessFlags = {
 };
 
 // setupScript returns the commands of docs/integrations/coding-agents.md for an agent, adapted to the model.
+// They are in the code block whose last line starts the agent.
 function setupScript(agent, model) {
-  const [, text] = new RegExp(`\\n# ${agent}\\b.*\\n([^]*?)\\n(?:\\n#|\`\`\`)`).exec(page);
+  const blocks = [...page.matchAll(/^```console\n([^]*?)\n```/gm)].map((match) => match[1]);
+  const text = blocks.find((block) => block.split('\n').at(-1).split(' ')[0] === agent);
   const at = text.lastIndexOf('\n') + 1;
   const [program, ...args] = text.slice(at).split(' ');
   const last =
