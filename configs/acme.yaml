@@ -65,7 +65,7 @@ spec:
   limits: {concurrency: 8, monthly: {cost: "10.00"}}
 ---
 kind: PriceBook
-metadata: {name: default, tenant: acme}     # prices of the tenant's providers; a cost limit rejects unpriced models
+metadata: {name: default, tenant: acme}     # prices of the tenant's providers; a budget rejects unpriced models
 spec:
   currency: USD
   prices:

@@ -2,7 +2,7 @@
 # network access, on a share of the CPU. `make hosted` runs all the steps. To do it by hand, add the
 # weights:
 #
-#   bulkhead weights add tiny FILE.gguf --reason "to try it"
+#   bulkhead weights add tiny FILE.gguf --reason "evaluation"
 #
 # and put llama-server on the node's PATH, or list its directory in the node setting `engines`.
 # Tokens are always counted. To charge for them, run `bulkhead prices set tiny/tiny`. Without a price

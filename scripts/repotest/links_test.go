@@ -106,3 +106,17 @@ func TestReadmeStaysShort(t *testing.T) {
 		t.Errorf("README.md has %d lines; move details to docs/", lines)
 	}
 }
+
+// The decision records have an index of their own.
+func TestDocumentationIndexLinksToEveryPage(t *testing.T) {
+	for page := range readFiles(t, ".md") {
+		indexPath := "docs/README.md"
+		if isWithin(page, "docs/adr") && page != "docs/adr/README.md" {
+			indexPath = "docs/adr/README.md"
+		}
+		relative, isBelowIndex := strings.CutPrefix(page, path.Dir(indexPath)+"/")
+		if isBelowIndex && page != indexPath && !strings.Contains(readFile(t, indexPath), "]("+relative+")") {
+			t.Errorf("%s has no link to %s", indexPath, page)
+		}
+	}
+}
