@@ -31,6 +31,7 @@ var allowedImports = map[string]string{
 	"fmt":             "formats error messages; prints maps in sorted order",
 	"hash/crc32":      "pure",
 	"io":              "interfaces of the snapshot's reader and writer",
+	"maps":            "only copies and compares; forbiddenCalls excludes iteration",
 	"math":            "constants",
 	"net/netip":       "only parses strings",
 	"slices":          "pure",
@@ -58,6 +59,7 @@ var forbiddenCalls = map[string]string{
 	"ed25519.GenerateKey": "random",
 	"fmt.Print":           "output", "fmt.Printf": "output", "fmt.Println": "output",
 	"fmt.Scan": "input", "fmt.Scanf": "input", "fmt.Scanln": "input",
+	"maps.All": "has a random order", "maps.Keys": "has a random order", "maps.Values": "has a random order",
 	"bulkhead.NewRequestID": "random",
 }
 

@@ -20,7 +20,7 @@ func TestInvalidHostedModelObjectsAreRejected(t *testing.T) {
 		{"SliceClaim", `{gpu: half}`, `"half" is not valid`},
 		{"SliceClaim", `{cpu: -1}`, "must be between 1 and 1024 cores"},
 		{"SliceClaim", `{memory: 1MiB}`, "must be between 67108864 and"},
-		{"SliceClaim", `{exclusive_gpu: true}`, "the slice has no GPU"},
+		{"SliceClaim", `{exclusive_gpu: true}`, "requires a GPU"},
 		{"Model", `{claim: c, engine: vllm, weights: w}`, ""},
 		{"Model", `{claim: c, engine: command, command: [/bin/server]}`, ""},
 		{"Model", `{engine: vllm, weights: w}`, "spec.claim"},

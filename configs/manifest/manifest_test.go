@@ -114,9 +114,9 @@ metadata: {name: default, tenant: acme}
 spec: {currency: EUR, prices: [{provider: own, model: m, per: 1, input: 0, output: 0}, {provider: custom, model: m, per: 1, input: 0, output: 0}]}
 `
 	want := []string{
-		`Provider custom: spec.adapter: no plugin "special" is registered (see bulkhead plugin add)`,
-		`Provider forced: spec.adapter: no plugin "openai" is registered (see bulkhead plugin add)`,
-		`Provider forced: spec.credential: is not sealed to this cluster`,
+		`Provider custom: spec.adapter: plugin "special" is not registered; register it with bulkhead plugin add`,
+		`Provider forced: spec.adapter: plugin "openai" is not registered; register it with bulkhead plugin add`,
+		`Provider forced: spec.credential: has no secret; set its value, or omit the credential`,
 		`Route fast: spec.targets[0].provider: the platform has no provider "own"`,
 		`Project ghost/p: metadata.tenant: tenant "ghost" does not exist`,
 		`Project ghost/p: spec.environments.prod.models[1]: no route "nope" belongs to tenant "ghost" or to the platform`,

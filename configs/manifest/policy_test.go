@@ -118,7 +118,7 @@ func TestInvalidPoliciesAreRejected(t *testing.T) {
 		policy(`environments: [live], models: [m]`):   `x.yaml:3: spec.environments[0]: "live" is not a class; a platform policy selects environments by class: use prod, test or sandbox`,
 		policy(`required_tags: [team]`):               `x.yaml:3: spec.required_tags[0]: "team" is not a tag; use one of owner, cost_center, service, feature, user`,
 		policy(`required_tags: [user, user]`):         `x.yaml:3: spec.required_tags[1]: "user" is listed twice`,
-		policy(`models: ["a<b"]`):                     `x.yaml:3: spec.models[0]: "a<b" is not a valid model name`,
+		policy(`models: ["a<b"]`):                     `x.yaml:3: spec.models[0]: "a<b" is not a valid model name; use 1 to 128 bytes of printable characters, without quotes, backslashes, angle brackets or surrounding spaces`,
 		policy(`endpoints: [/v1/messages]`):           `x.yaml:3: spec.endpoints[0]: "/v1/messages" is not an endpoint such as chat/completions`,
 		policy(`endpoints: [v1/messages]`):            `x.yaml:3: spec.endpoints[0]: "v1/messages" is not an endpoint such as chat/completions`,
 		policy(`endpoints: [messages, messages]`):     `x.yaml:3: spec.endpoints[1]: endpoint "messages" is listed twice`,
@@ -132,7 +132,7 @@ func TestInvalidPoliciesAreRejected(t *testing.T) {
 		env(`log: none`):                              `x.yaml:3: spec.environments.prod.log: "none" is not a log mode; use full or usage`,
 		env(`max_key_life: -1h`):                      `x.yaml:3: spec.environments.prod.max_key_life: must be between 1m0s and 87600h0m0s`,
 		env(`required_tags: [cost-center]`):           `x.yaml:3: spec.environments.prod.required_tags[0]: "cost-center" is not a tag; use one of owner, cost_center, service, feature, user`,
-		"kind: Policy\nmetadata: {name: a, tenant: b, project: c}\nspec: {models: [m]}\n": "x.yaml:2: metadata.project: is not allowed for kind Policy",
+		"kind: Policy\nmetadata: {name: a, tenant: b, project: c}\nspec: {models: [m]}\n": "x.yaml:2: metadata.project: is not allowed for kind Policy; remove it",
 	} {
 		_, err := documents.Objects("x.yaml", strings.NewReader(in))
 		if err == nil || err.Error() != want {

@@ -79,7 +79,7 @@ func TestOneInvalidObjectRejectsTheWholeApply(t *testing.T) {
 		{"unknown time zone", replaced("Europe/Berlin", "Europe/Berlim"), "unknown time zone"},
 		{"corrupt credential", withCredential(corrupt), "Provider acme/main: spec.credential"},
 		{"credential of another tenant", withCredential(f.sealCredential("globex", "main")), "Provider acme/main: spec.credential"},
-		{"unsealed credential", withCredential(nil), "is not sealed to this cluster"},
+		{"unsealed credential", withCredential(nil), "has no secret"},
 		{"negative limit", negativeLimit, "must not be negative"},
 		{"private webhook", f.parseManifest(acmeManifest + privateRule), "AlertRule w: spec.url"},
 		{"duplicate object", append(f.parseManifest(acmeManifest), f.parseManifest(acmeManifest)[0]), "is defined more than once"},

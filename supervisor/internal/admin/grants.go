@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
@@ -36,6 +37,9 @@ func (h *grantHandlers) authzResourceForCreate(_ context.Context, in *tenantBody
 
 	if err == nil && in.Body.To != authz.TokenSubject && !manifest.ValidOwner(in.Body.To) {
 		err = problem.InvalidParam("to", "must be an email address")
+	}
+	if err == nil {
+		err = checkGrantEnvironments(h.stateSnapshot(), bulkhead.TenantID(in.Tenant), in.Body.Envs)
 	}
 	return resource, err
 }
@@ -125,4 +129,15 @@ func toWireGrant(grant *command.AccessGrant, now time.Time) wire.Grant {
 		ExpiresAt: timeFromMillis(grant.ExpiresAt),
 		Live:      grant.ExpiresAt > now.UnixMilli(),
 	}
+}
+
+// checkGrantEnvironments rejects an environment name that the tenant has never used, which is probably a typo.
+func checkGrantEnvironments(view *state.View, id bulkhead.TenantID, names []string) error {
+	tenant, _ := view.Tenant(id)
+	for _, name := range names {
+		if _, wasUsed := tenant.EnvironmentClasses[name]; !wasUsed && !manifest.Class(name).Known() {
+			return problem.InvalidParam("envs", fmt.Sprintf("lists %.63q, which is not an environment of tenant %q", name, id))
+		}
+	}
+	return nil
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -278,9 +280,12 @@ func TestFormatMoneyRoundsExactlyAndIgnoresHugeExponents(t *testing.T) {
 
 func TestHealthTableDoesNotShowADeletedProviderAsServing(t *testing.T) {
 	f := newFixture(t)
+	provider := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "gone"}, Spec: &manifest.Provider{Adapter: "echo"}}
+	f.propose(&command.Apply{Upsert: []manifest.Object{provider}})
 	failed := f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 0, 0)
 	failed.Provider, failed.Outcome, failed.Status = "gone", bulkhead.Failed, 502
 	f.recordRequests(failed)
+	f.propose(&command.Apply{Delete: []manifest.Ref{provider.Ref}})
 
 	admin, owner := f.signIn("admin"), f.signIn("owner")
 	admin.expect(200, admin.newGetRequest("routes"), ">deleted<", "!>serving<")

@@ -147,7 +147,7 @@ func TestCrossSiteSignInShowsWarningAndStripsAuditReasonFromRedirect(t *testing.
 func TestOversizedFormAndInvalidTenantAreRejected(t *testing.T) {
 	b := newFixture(t).signIn("owner")
 	b.expect(400, b.newPostRequest("sign-in", "link", strings.Repeat("x", maxSignInFormBytes)))
-	b.expect(404, b.newGetRequest("users?tenant=fraud/../support"), "not the name of a tenant")
+	b.expect(404, b.newGetRequest("users?tenant=fraud/../support"), "its name is not valid")
 }
 
 func TestPageWithASecretIsNotCompressed(t *testing.T) {
