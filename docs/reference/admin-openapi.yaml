@@ -356,7 +356,7 @@ components:
           description: Price per million output tokens.
           type: string
         price_source:
-          description: A price book version, catalog@DATE, free, unpriced, or by model for a wildcard.
+          description: A price book version, catalog@DATE, free, unpriced or by model.
           type: string
         provider:
           description: Name of the provider or hosted model that serves it.
@@ -385,7 +385,7 @@ components:
           description: ISO 4217 code of all prices.
           type: string
         models:
-          description: Sorted by model. A route with several targets has one entry for each, in the route's order.
+          description: Sorted by model, with one entry for each target of a route.
           items:
             $ref: "#/components/schemas/AvailableModel"
           type:

@@ -37,8 +37,8 @@ func TestProviderConfigurationComesFromAttributesOrEnvironment(t *testing.T) {
 		{"no token", `{}`, map[string]string{"BULKHEAD_ADDR": f.URL}, "set BULKHEAD_TOKEN"},
 		{"two tokens", fmt.Sprintf(`{"token": "x", "token_file": %q}`, file), nil, "token_file"},
 		{"no file", `{"token_file": "/nowhere"}`, nil, "open token file"},
-		{"no address", `{"addrs": ["ftp://here"], "token": "x"}`, nil, "want http://HOST:PORT"},
-		{"no certificates", fmt.Sprintf(`{"token": "x", "ca_file": %q}`, file), nil, "contains none"},
+		{"no address", `{"addrs": ["ftp://here"], "token": "x"}`, nil, "must have the form http://HOST:PORT"},
+		{"no certificates", fmt.Sprintf(`{"token": "x", "ca_file": %q}`, file), nil, "contains no PEM certificate"},
 		{"wrong token", fmt.Sprintf(`{"addrs": [%q], "token": "bha_wrong"}`, f.URL), nil, "refused the admin token"},
 		{"nobody there", `{"addrs": ["127.0.0.1:1"], "token": "x"}`, nil, "nothing is listening at http://127.0.0.1:1"},
 	}

@@ -315,8 +315,8 @@ func TestLaunchCheckCoversEveryEnvironmentOfTheClassProd(t *testing.T) {
 	const euLive = "    eu-live: {class: prod, limits: {concurrency: 8}}\n"
 	s, _ := startLaunchCheckFixture(t, strings.Replace(productionReadyTeamsManifest, prod, prod+euLive, 1))
 	status, found, _ := s.runLaunchCheck("--team", "globex/shop")
-	hasNoLimit := func(f launchCheckFinding) bool {
-		return f.Env == "eu-live" && f.Check == "limits present" && f.Result != "ok"
+	isServed := func(f launchCheckFinding) bool {
+		return f.Env == "eu-live" && f.Check == "request" && f.Result == "ok"
 	}
 	if status != cli.ExitOK || !slices.ContainsFunc(found, isServed) {
 		t.Errorf("exit %d: %+v", status, found)

@@ -49,9 +49,9 @@ func TestPolicyViolationIsRefusedBeforeAnyQuotaIsReserved(t *testing.T) {
 		}, testRequest{key: "key_test"}, "model_not_allowed", "policy cheap"},
 		"model in an environment of the policy's class": {func(cfg *control.TenantConfig) {
 			cfg.Projects["app"].Environments["live"] = manifest.Environment{Class: manifest.ClassProd}
-			cfg.Keys[0].Env = "live"
+			cfg.Keys = append(cfg.Keys, control.Key{ID: "key_live", Project: "app", Env: "live", Account: "bot", Owner: "dev@acme.example"})
 			cfg.Policies = []control.Policy{platformPolicy("cheap", manifest.Policy{Models: []string{"fast"}, Environments: []string{"prod"}})}
-		}, testRequest{}, "model_not_allowed", "cheap"},
+		}, testRequest{key: "key_live"}, "model_not_allowed", "cheap"},
 		"two lists without a common model": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("a", manifest.Policy{Models: []string{"solo"}}), platformPolicy("b", manifest.Policy{Models: []string{"fast"}})}
 		}, testRequest{}, "model_not_allowed", "policy b"},
