@@ -82,9 +82,10 @@ clean: ## Remove bin/, dist/ and the data of `make run` and `make demo`
 
 ##@ Test every change
 
+# A larger heap saves the compiler, the linker and the tests most of their garbage collection.
 .PHONY: test
 test: require-go ## Run the short tests of every package, including end-to-end tests; needs only Go
-	$(GO_TEST) -short ./...
+	GOGC=300 $(GO_TEST) -short ./...
 
 SDK_TEST_PACKAGES = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build sdk' .)))
 
