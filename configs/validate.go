@@ -180,7 +180,7 @@ func (v *validator) checkGateway(g Gateway) {
 	for n, origin := range g.Origins {
 		if !isOrigin(origin) {
 			v.add(fmt.Sprintf("gateway.origins[%d]", n),
-				fmt.Sprintf("%.80q is not an origin as browsers send it, such as https://chat.bank.example or http://localhost:3000", origin))
+				fmt.Sprintf("%.80q is not an origin as browsers send it, such as https://chat.example.com", origin))
 		}
 	}
 }

@@ -9,7 +9,7 @@ ARG GO_IMAGE=docker.io/library/golang:1.26
 FROM ${GO_IMAGE} AS build
 ARG VERSION=dev
 # Set GOPROXY to build with a mirror of the Go module proxy.
-ARG GOPROXY
+ARG GOPROXY=https://proxy.golang.org,direct
 WORKDIR /src
 COPY . .
 RUN make node-programs VERSION="${VERSION}" && scripts/release/rootfs.sh /rootfs
@@ -22,7 +22,8 @@ LABEL org.opencontainers.image.title=Bulkhead \
 COPY --from=build /rootfs/system/ /
 COPY --from=build --chown=65532:65532 /rootfs/state/ /var/lib/
 
-# The CLI in the container uses the files that `bulkhead config init` writes for a node.
+# The CLI in the container, including the health check `bulkhead health`, uses the files that
+# `bulkhead config init` writes for a node.
 ENV PATH=/usr/bin \
     BULKHEAD_ADDR=https://localhost:8081 \
     BULKHEAD_CA_FILE=/etc/bulkhead/ca.crt \
@@ -30,6 +31,5 @@ ENV PATH=/usr/bin \
 USER 65532:65532
 VOLUME /var/lib/bulkhead
 EXPOSE 8080 8081 8082
-HEALTHCHECK --interval=5s --timeout=5s --start-period=1m CMD ["bulkhead", "health"]
 ENTRYPOINT ["bulkhead"]
 CMD ["server", "--config", "/etc/bulkhead/server.yaml"]

@@ -60,11 +60,12 @@ sbom() {
 }
 
 # image FILE builds the Dockerfile with the programs in bin/ in place of its build stage. It uses a
-# temporary store, and Docker's archive format, which both Docker and podman load with the health check.
+# temporary store. It builds in the OCI format, because Docker's records random container IDs, and saves
+# a Docker archive, which every version of Docker and podman loads.
 image() {
 	local podman=(podman --root "$work/store" --runroot "$work/run" --storage-driver vfs --events-backend none)
 	scripts/release/rootfs.sh "$work/build/rootfs"
-	"${podman[@]}" build --quiet --format docker --timestamp "$SOURCE_DATE_EPOCH" --identity-label=false \
+	"${podman[@]}" build --quiet --format oci --layers=false --timestamp "$SOURCE_DATE_EPOCH" --identity-label=false \
 		--build-context "build=$work/build" --build-arg "VERSION=$version" \
 		--tag localhost/bulkhead --file configs/container/Dockerfile "$work/build" >/dev/null
 	"${podman[@]}" save --quiet --output "$1" localhost/bulkhead

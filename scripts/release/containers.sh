@@ -38,6 +38,7 @@ log_driver = "k8s-file"
 runtime = "runc"
 cgroup_manager = "cgroupfs"
 events_logger = "file"
+exit_command_delay = 1
 tmp_dir = "$work/tmp"
 [network]
 network_config_dir = "$work/networks"
@@ -58,7 +59,7 @@ build_image() {
 	ln -s usr/{bin,lib,lib64} "$work/base"
 	tar -C "$work/base" -c . | podman import -q -c "ENV PATH=/goroot/bin:/usr/bin" -c "ENV GOCACHE=/gocache" -c "ENV GOMODCACHE=/gomodcache" \
 		- localhost/host-go >/dev/null
-	podman build -q --format docker --network host --build-arg GO_IMAGE=localhost/host-go --build-arg GOPROXY=off \
+	podman build -q --network host --build-arg GO_IMAGE=localhost/host-go --build-arg GOPROXY=off \
 		-v /usr:/usr:ro -v /etc/alternatives:/etc/alternatives:ro -v "$(go env GOROOT):/goroot:ro" \
 		-v "$(go env GOCACHE):/gocache" -v "$(go env GOMODCACHE):/gomodcache" \
 		-t localhost/bulkhead -f configs/container/Dockerfile . >/dev/null
@@ -101,7 +102,7 @@ expect_missing_layers "uid cgroup" --security-opt seccomp=unconfined --security-
 expect_missing_layers "cgroup" --security-opt seccomp=unconfined --user 0
 expect_missing_layers "" --privileged --user 0
 
-podman system service --time 0 "$DOCKER_HOST" &
+podman system service --time 0 "$DOCKER_HOST" 2>"$work/service.log" &
 run_health_checks &
 await test -S "$work/podman.sock"
 

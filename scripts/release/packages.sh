@@ -121,7 +121,7 @@ chroot "$work/tar" /bin/bulkhead --version # This works only if the program is s
 # containers.sh tests the image as a server, with the compose files.
 echo "packages: the image serves requests with Docker's seccomp profile"
 podman load -q -i "$dist"/*.image.tar
-start --security-opt "seccomp=$(docker_seccomp_profile)" --no-healthcheck --pull never localhost/bulkhead \
+start --security-opt "seccomp=$(docker_seccomp_profile)" --pull never localhost/bulkhead \
 	dev --ignore-provider-keys --data /var/lib/bulkhead
 key=$(sed -n 's/^ACME_PROD_KEY=//p' "/proc/$pid/root/var/lib/bulkhead/dev.env")
 check_served

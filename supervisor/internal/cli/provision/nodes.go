@@ -66,7 +66,8 @@ func (c Config) validate() error {
 			errs = append(errs, fmt.Errorf("node %s has the ID or the host of another node; "+
 				"on one machine, use 127.0.0.11, 127.0.0.12 and so on", node.ID))
 		case node.isLocal() != c.Nodes[0].isLocal():
-			errs = append(errs, fmt.Errorf("nodes %s and %s cannot reach each other: only one has a loopback address", c.Nodes[0].ID, node.ID))
+			errs = append(errs, fmt.Errorf("nodes %s and %s cannot reach each other: only one has a loopback address",
+				c.Nodes[0].ID, node.ID))
 		}
 	}
 	return errors.Join(errs...)
