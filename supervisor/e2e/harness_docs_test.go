@@ -80,9 +80,12 @@ func (p docPage) run(t *testing.T, checkout *docCheckout) {
 		shown := p.text[example.outputStart:example.outputEnd]
 		if reportPattern.MatchString(example.commands) && firstMissingWord(shown, output) != "" {
 			// Usage reaches the reports asynchronously. A lasting difference is reported below.
-			_ = testbed.WaitFor(reportDelay, "the report", func() bool {
+			_ = testbed.Retry(reportDelay, func() error {
 				output = shell.run(position, example.commands)
-				return firstMissingWord(shown, output) == ""
+				if word := firstMissingWord(shown, output); word != "" {
+					return fmt.Errorf("the report lacks %q", word)
+				}
+				return nil
 			})
 		}
 
@@ -93,8 +96,10 @@ func (p docPage) run(t *testing.T, checkout *docCheckout) {
 			updated += p.text[copied:example.outputStart] + strings.TrimRight(output, "\n") + "\n"
 			copied = example.outputEnd
 			requireNoError(t, os.WriteFile(p.path, []byte(updated+p.text[copied:]), 0o644))
+		case shown == "":
+			t.Errorf("%s: the output block is empty; -update fills it in.", position)
 		default:
-			t.Errorf("%s: the shown output is empty or differs at %q; -update rewrites it.\n--- shown\n%s--- actual\n%s",
+			t.Errorf("%s: the shown output differs at %q; -update rewrites it.\n--- shown\n%s--- actual\n%s",
 				position, missing, shown, output)
 		}
 	}
