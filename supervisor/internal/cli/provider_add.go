@@ -72,7 +72,8 @@ func (a *app) providerAddCommand() *cobra.Command {
 	f.BoolVar(&p.spec.Free, "free", false, "declare that the models cost nothing (default: true for a private address without a key)")
 	f.StringVar(&p.spec.Hosting, "hosting", "", "own declares that the server runs on your infrastructure")
 	f.StringVar(&p.spec.Adapter, "adapter", "", "anthropic, bedrock, gemini, openai or a plugin (default: the preset's, or openai)")
-	f.StringVar(&p.spec.Auth, "auth", "", "type of the credential: aws, google, entra or certificate (default: the preset's, or an API key)")
+	f.StringVar(&p.spec.Auth, "auth", "",
+		"type of the credential: aws, google, entra or certificate (default: the preset's, or an API key)")
 	f.Func("option", "adapter option as NAME=VALUE; may be repeated", p.addOption)
 	f.BoolVar(&p.replace, "replace", false, "replace an existing provider that has other settings or another key")
 	f.BoolVar(&p.dryRun, "dry-run", false, dryRunFlagHelp)
