@@ -80,7 +80,8 @@ func checkRef(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
 		isModelName := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part) // may contain spaces and non-ASCII letters
 		if !isModelName && !isPrintableASCII(part, maxObjectRefFieldBytes) {
-			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name contains characters that are not allowed; "+manifest.NameHint+".")
+			return bulkhead.NewError(bulkhead.CodeInvalidManifest,
+				"A name contains characters that are not allowed; "+manifest.NameHint+".")
 		}
 	}
 	if ref.Kind == manifest.KindTenant && (!bulkhead.ValidName(ref.Name) || ref.Tenant != "" || ref.Project != "") {

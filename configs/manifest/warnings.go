@@ -123,7 +123,8 @@ func (l *linter) lint(o Object) {
 func (l *linter) warnIfProdHasNoLimit(project, tenant Ref, name string, e Environment) {
 	policies := slices.Concat(l.policiesWithLimits[""], l.policiesWithLimits[project.Tenant])
 	isLimitedByPolicy := slices.ContainsFunc(policies, func(p *Policy) bool { return p.Applies(name, ClassProd) })
-	limitCount := len(e.Limits.Values()) + len(l.limitsByTenantOrProject[project].Values()) + len(l.limitsByTenantOrProject[tenant].Values())
+	projectLimits, tenantLimits := l.limitsByTenantOrProject[project], l.limitsByTenantOrProject[tenant]
+	limitCount := len(e.Limits.Values()) + len(projectLimits.Values()) + len(tenantLimits.Values())
 	if e.ClassFor(name) == ClassProd && !isLimitedByPolicy && limitCount == 0 {
 		l.warn(project, "spec.environments."+name, "has no limit, and neither has its project or tenant")
 	}

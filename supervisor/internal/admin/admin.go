@@ -89,7 +89,13 @@ func (a *API) registerHandlers(cfg *Config, common *handlerBase) {
 		},
 		&alertHandlers{handlerBase: common, alerter: cfg.Billing.Alerter},
 		&auditHandlers{handlerBase: common, store: cfg.AuditStore},
-		&clusterHandlers{handlerBase: common, membership: membership, nodeID: cfg.Node, version: cfg.Version, inferenceAddr: cfg.InferenceAddr},
+		&clusterHandlers{
+			handlerBase:   common,
+			membership:    membership,
+			nodeID:        cfg.Node,
+			version:       cfg.Version,
+			inferenceAddr: cfg.InferenceAddr,
+		},
 		&backupHandlers{
 			handlerBase:      common,
 			snapshots:        cfg.Cluster.Snapshots,

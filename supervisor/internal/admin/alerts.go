@@ -119,7 +119,8 @@ func (h *alertHandlers) sendTestAlert(ctx context.Context, in *alertRuleInput) (
 		return nil, h.toHTTPError("test alert rule", err)
 	}
 	if err != nil {
-		return nil, problem.New(http.StatusBadGateway, bulkhead.CodeNotificationFailed, "the destination did not accept the test alert: "+err.Error())
+		return nil, problem.New(http.StatusBadGateway, bulkhead.CodeNotificationFailed,
+			"the destination did not accept the test alert: "+err.Error())
 	}
 	return nil, nil
 }

@@ -140,7 +140,7 @@ func TestPlanWithACredentialInPlainTextCanBeConfirmed(t *testing.T) {
 	f.expect(200, "POST", "/apply", providerRequest(plaintextCredential, confirmation))
 }
 
-// Both attempts are planned against the same state, and each encrypts the credential anew.
+// Both attempts are planned against the same state, and each encrypts the credential again.
 func TestConcurrentRetryWithACredentialInPlainTextSucceeds(t *testing.T) {
 	f := newProxiedFixture(t).withHeader(wire.HeaderIdempotencyKey, "provider-0001")
 	body := providerRequest(plaintextCredential, "")

@@ -163,7 +163,8 @@ func (h *erasureHandlers) showDataDestructionCertificate(_ context.Context, in *
 	tenant := bulkhead.TenantID(in.Tenant)
 	stored, ok := h.stateSnapshot().Erasure(tenant)
 	if !ok || len(stored.Certificate) == 0 {
-		return nil, problem.NotFound(bulkhead.CodeCertificateNotFound, "The tenant has no erasure certificate, because it has not been erased.")
+		return nil, problem.NotFound(bulkhead.CodeCertificateNotFound,
+			"The tenant has no erasure certificate, because it has not been erased.")
 	}
 
 	out := wire.Certificate{Tenant: tenant, Certificate: string(stored.Certificate)}

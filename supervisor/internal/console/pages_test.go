@@ -283,7 +283,8 @@ func TestHealthTableDoesNotShowADeletedProviderAsServing(t *testing.T) {
 	provider := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "gone"}, Spec: &manifest.Provider{Adapter: "echo"}}
 	f.propose(&command.Apply{Upsert: []manifest.Object{provider}})
 	failed := f.successfulRequestUsageRecord("fraud/scoring", time.Now(), 0, 0)
-	failed.Provider, failed.Outcome, failed.Status = "gone", bulkhead.Failed, 502
+	failed.Provider = "gone"
+	failed.Outcome, failed.Status = bulkhead.Failed, 502
 	f.recordRequests(failed)
 	f.propose(&command.Apply{Delete: []manifest.Ref{provider.Ref}})
 

@@ -144,7 +144,8 @@ func (g *Guard) Authenticate(w http.ResponseWriter, r *http.Request, pattern str
 		if err != nil {
 			g.node.Log.Warn("identify the caller", zap.Error(err))
 			w.Header().Set("Retry-After", "5")
-			problem.Write(w, http.StatusServiceUnavailable, "the token cannot be verified because the identity provider is unavailable; try again")
+			problem.Write(w, http.StatusServiceUnavailable,
+				"the token cannot be verified because the identity provider is unavailable; try again")
 			return nil, false
 		}
 		if !principal.IsAuthenticated() {

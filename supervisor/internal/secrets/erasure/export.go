@@ -99,7 +99,7 @@ func (e *Exporter) Export(ctx context.Context, w io.Writer, tenant bulkhead.Tena
 	view := e.cfg.Cluster.State().View()
 	t, ok := view.Tenant(tenant)
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+string(tenant)+".")
+		return bulkhead.CodeTenantNotFound.Errorf("Tenant %q was not found.", tenant)
 	}
 	pages := &requestLogPager{tenant: tenant, pageSize: e.pageSize}
 	// Connect to the worker before writing anything, so that a failure can still be sent as an error response.
