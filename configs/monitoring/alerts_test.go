@@ -33,7 +33,7 @@ func TestEveryPrometheusAlertHasRunbookEntryAndPromtoolTest(t *testing.T) {
 	}
 	rules := names("alerts.yml", `- alert: (\w+)`)
 	for file, pattern := range map[string]string{
-		"../../docs/operate/alert-runbook.md": "(?m)^\\| `(Bulkhead\\w+)` \\| .{20,} \\|$",
+		"../../docs/operate/alert-runbook.md": `(?m)^### (Bulkhead\w+)\n\n.{20,}`,
 		"alerts_test.yml":                     `- alertname: (\w+)\n.*\n +exp_alerts:\n +- `,
 	} {
 		if have := names(file, pattern); len(rules) == 0 || !slices.Equal(have, rules) {

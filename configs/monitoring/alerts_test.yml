@@ -14,7 +14,7 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong, job: bulkhead}
-            exp_annotations: {summary: "Prometheus cannot scrape the node."}
+            exp_annotations: {summary: "Prometheus cannot scrape node wrong."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_gateway_errors_total{tenant="acme"}', values: '0+6x20'}
@@ -27,7 +27,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical, tenant: acme}
-            exp_annotations: {summary: "More than 5 % of a tenant's requests fail."}
+            exp_annotations: {summary: "More than 5% of the requests of tenant acme are failing."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_failure_tolerance{instance="wrong"}', values: '0+0x20'}
@@ -38,7 +38,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The cluster stops if one more node fails."}
+            exp_annotations: {summary: "The cluster loses its quorum if one more node fails."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_leader_changes_total{instance="wrong"}', values: '0+1x20'}
@@ -48,7 +48,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The leader changes often."}
+            exp_annotations: {summary: "Node wrong has seen more than 3 leader changes in 10 minutes."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_fsync_p99_seconds{instance="wrong"}', values: '0.11+0x20'}
@@ -59,7 +59,7 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "A slow disk delays every response."}
+            exp_annotations: {summary: "The p99 fsync latency of node wrong is above 100 ms, which delays every response."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_lease_left_seconds{instance="wrong"}', values: '0+0x20'}
@@ -70,7 +70,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "The node has no lease and cannot serve requests."}
+            exp_annotations: {summary: "Node wrong has no lease and cannot serve requests."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_raft_lag{instance="wrong"}', values: '1001+0x20'}
@@ -81,7 +81,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The node does not keep up with the Raft log."}
+            exp_annotations: {summary: "Node wrong is more than 1,000 Raft entries behind."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_replica_lag{instance="wrong"}', values: '1+0x20'}
@@ -92,7 +92,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "Journal replicas are lagging."}
+            exp_annotations: {summary: "Journal replicas of the tenants on node wrong are lagging."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_disk_free_ratio{instance="wrong"}', values: '0.09+0x20'}
@@ -103,7 +103,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "Less than a tenth of the disk is free."}
+            exp_annotations: {summary: "Less than 10% of the disk of node wrong is free."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_state_differs{instance="wrong"}', values: '1+0x20'}
@@ -114,7 +114,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "Two nodes have different states."}
+            exp_annotations: {summary: "The replicated state of a node differs from the leader's."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_worker_state{instance="wrong",tenant="acme",state="backing_off"}', values: '1+0x20'}
@@ -125,7 +125,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong, tenant: acme, state: backing_off}
-            exp_annotations: {summary: "A tenant's worker does not start."}
+            exp_annotations: {summary: "The worker of tenant acme keeps failing to start."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_limit_used_ratio{instance="wrong",tenant="acme"}', values: '0.91+0x20'}
@@ -136,7 +136,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: info, instance: wrong, tenant: acme}
-            exp_annotations: {summary: "A tenant is close to a limit."}
+            exp_annotations: {summary: "Tenant acme has used more than 90% of a rate limit or budget."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_provider_target_overruns_total{instance="wrong",tenant="acme",provider="main",model="big"}', values: '0+1x20'}
@@ -146,7 +146,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: info, instance: wrong, tenant: acme, provider: main, model: big}
-            exp_annotations: {summary: "A provider charges more than was reserved."}
+            exp_annotations: {summary: "A provider charged tenant acme more than was reserved."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_provider_target_state{instance="wrong",tenant="acme",provider="main",model="big",state="cooldown"}', values: '1+0x20'}
@@ -157,7 +157,7 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong, tenant: acme, provider: main, model: big, state: cooldown}
-            exp_annotations: {summary: "A provider's model does not respond."}
+            exp_annotations: {summary: "A provider's model has been in cooldown for tenant acme for more than 5 minutes."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_usage_cardinality_limit_reached{instance="wrong",tenant="acme"}', values: '1+0x20'}
@@ -167,7 +167,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong, tenant: acme}
-            exp_annotations: {summary: "A tenant's worker reports too many distinct usage rows."}
+            exp_annotations: {summary: "Tenant acme has reached the daily limit of usage rows; its worker may be compromised."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_invoice_off_percent{instance="wrong",provider="main"}', values: '2+0x20'}
@@ -179,9 +179,9 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong, provider: main}
-            exp_annotations: {summary: "A provider's invoice does not match usage or was not reconciled."}
+            exp_annotations: {summary: "The invoice of provider main differs from the ledger or has not been reconciled for 2 days."}
           - exp_labels: {severity: warning, instance: stale, provider: main}
-            exp_annotations: {summary: "A provider's invoice does not match usage or was not reconciled."}
+            exp_annotations: {summary: "The invoice of provider main differs from the ledger or has not been reconciled for 2 days."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_audit_unwritable{instance="wrong"}', values: '1+0x20'}
@@ -192,7 +192,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "The node cannot write audit records."}
+            exp_annotations: {summary: "Node wrong cannot write the audit log and refuses audited operations."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_audit_damaged_logs{instance="wrong"}', values: '1+0x20'}
@@ -202,7 +202,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong}
-            exp_annotations: {summary: "A copy of the audit log failed verification."}
+            exp_annotations: {summary: "The copy of the audit log on node wrong failed verification."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_alert_delivery_failing_seconds{instance="wrong",alert_rule="finance"}', values: '3601+0x20'}
@@ -212,7 +212,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong, alert_rule: finance}
-            exp_annotations: {summary: "Alerts about usage are not delivered."}
+            exp_annotations: {summary: "AlertRule finance has failed to deliver alerts for an hour."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_admin_outcomes_unrecorded_total{instance="wrong"}', values: '0+1x20'}
@@ -222,7 +222,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The outcome of a change is missing from the audit log."}
+            exp_annotations: {summary: "Node wrong made a change whose outcome is missing from the audit log."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_sso_keys_age_seconds{instance="wrong"}', values: '901+0x20'}
@@ -234,9 +234,9 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The identity provider does not respond."}
+            exp_annotations: {summary: "Node wrong cannot fetch the identity provider's signing keys."}
           - exp_labels: {severity: warning, instance: never}
-            exp_annotations: {summary: "The identity provider does not respond."}
+            exp_annotations: {summary: "Node never cannot fetch the identity provider's signing keys."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_tls_not_after_seconds{instance="wrong"}', values: '1200000+0x20'}
@@ -246,7 +246,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The certificate expires within two weeks."}
+            exp_annotations: {summary: "The TLS certificate of node wrong expires within 14 days."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_telemetry_export_failures_total{instance="wrong",signal="traces"}', values: '0+1x20'}
@@ -257,4 +257,4 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: info, instance: wrong, signal: traces}
-            exp_annotations: {summary: "Traces or metrics cannot be exported to the collector."}
+            exp_annotations: {summary: "Node wrong cannot export traces or metrics to the OpenTelemetry collector."}

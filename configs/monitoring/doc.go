@@ -1,3 +1,3 @@
-// Package monitoring holds the alert rules and the Grafana board. Its tests write the board, and hold
-// the rules to the runbook.
+// Package monitoring holds the Prometheus alerting rules and the Grafana dashboard. Its tests generate the dashboard,
+// and check that every alert has an entry in the runbook.
 package monitoring

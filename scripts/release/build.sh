@@ -36,7 +36,7 @@ stage() {
 	install -D -m 644 -t "$STAGE/lib/systemd/system" configs/systemd/*.{service,timer}
 	install -D -m 644 configs/systemd/bulkhead.sysusers "$STAGE/lib/sysusers.d/bulkhead.conf"
 	install -D -m 644 -t "$STAGE/share/bulkhead" configs/systemd/*.conf configs/*.yaml
-	install -D -m 644 -t "$STAGE/share/bulkhead/monitoring" configs/monitoring/{prometheus.yml,alerts.yml,board.json}
+	install -D -m 644 -t "$STAGE/share/bulkhead/monitoring" configs/monitoring/{prometheus.yml,alerts.yml,dashboard.json}
 	install -D -m 644 -t "$doc" SECURITY.md CHANGELOG.md
 	install -D -m 644 <(bin/bulkhead completion bash) "$STAGE/share/bash-completion/completions/bulkhead"
 	install -D -m 644 <(bin/bulkhead completion zsh) "$STAGE/share/zsh/vendor-completions/_bulkhead"

@@ -98,7 +98,7 @@ await has_served 3
 node upgrade --check | grep -F 'every node runs v1.1.0-rc1'
 stop
 [ "$(dpkg --root "$root" --verify bulkhead | awk '{print $NF}')" = /etc/bulkhead/server.yaml ] || die "the configuration, and no other file, must differ from the package"
-ls "$root"/usr/share/{man/man1/bulkhead-key-create.1.gz,bash-completion/completions/bulkhead,bulkhead/{root.conf,monitoring/board.json}} >/dev/null
+ls "$root"/usr/share/{man/man1/bulkhead-key-create.1.gz,bash-completion/completions/bulkhead,bulkhead/{root.conf,monitoring/dashboard.json}} >/dev/null
 grep -q "$(sha256sum <"$root/usr/bin/bulkhead" | cut -c-64)" "$dist"/*.cdx.json || die "the SBOM does not have the program's checksum"
 grep -q pkg:golang/github.com/hashicorp/raft@ "$dist"/*.cdx.json || die "the SBOM does not list the dependencies"
 

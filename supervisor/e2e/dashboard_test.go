@@ -33,6 +33,12 @@ var metricsAbsentOnHealthyNode = map[string]string{
 	"invoice_compared_seconds":       "../internal/cli/reconcile.go",
 }
 
+// Prefixes of the metrics in two sections of the metrics reference, as regular expressions.
+const (
+	tenantMetrics = "bulkhead_(?:egress|limit|provider|usage|worker)_"
+	nodeMetrics   = "bulkhead_(?:admin|audit|build|cluster|sso|telemetry)_"
+)
+
 func fileText(t testing.TB, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(file)
@@ -71,8 +77,8 @@ func checkPromQLUsesExportedNames(t testing.TB, scrape, query string) error {
 	return nil
 }
 
-// A running node exports every metric and label that the dashboard and the alert rules use. If
-// Prometheus is installed, promtool must accept the metrics and every panel must have data.
+// A running node exports every metric and label that the dashboard and the alert rules use, and the metrics
+// reference lists them. If Prometheus is installed, promtool must accept the metrics and every panel must have data.
 func TestDashboardAndAlertsUseExportedMetrics(t *testing.T) {
 	t.Parallel()
 	unreachableIssuer := singleSignOnConfig("http://127.0.0.1:1", roleRulesByEmail)
@@ -84,15 +90,15 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 	n.chat(200, key.Key, chatBody("x", streamJSONField(true)))
 	n.chat(502, key.Key, chatBody("[[up status=500]]"))
 
-	board := fileText(t, monitoringDir+"board.json")
-	panels, rules := firstSubmatches(`"expr": (".*")`, board), firstSubmatches(`expr: (.*)`, fileText(t, monitoringDir+"alerts.yml"))
+	dashboard := fileText(t, monitoringDir+"dashboard.json")
+	panels, rules := firstSubmatches(`"expr": (".*")`, dashboard), firstSubmatches(`expr: (.*)`, fileText(t, monitoringDir+"alerts.yml"))
 	for i, quoted := range panels {
 		panels[i] = decode[string](t, quoted)
 	}
 	if len(panels) < 10 || len(rules) < 10 {
 		t.Fatalf("only %d panels and %d rules were found", len(panels), len(rules))
 	}
-	queries := slices.Concat(rules, firstSubmatches(`"(label_values.*)"`, board), panels)
+	queries := slices.Concat(rules, firstSubmatches(`"(label_values.*)"`, dashboard), panels)
 	var scrape string
 	eventually(t, "the node exports every queried metric", func() error {
 		scrape = n.adminGet("/metrics", "").Body
@@ -109,6 +115,24 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 			t.Errorf("%s passes, so the check proves nothing", wrong)
 		}
 	}
+	t.Run("reference", func(t *testing.T) {
+		const page = "../../docs/reference/metrics.md"
+		eventually(t, "the page lists the node's metrics", func() error {
+			scrape := n.adminGet("/metrics", "").Body
+			return errors.Join(
+				testbed.CheckMetricsReference(page, "## Requests", scrape, "bulkhead_(?:gateway|relay)_", *updateDocs),
+				testbed.CheckMetricsReference(page, "## Model calls", scrape, "gen_ai_", *updateDocs),
+				testbed.CheckMetricsReference(page, "## Tenants and providers", scrape, tenantMetrics, *updateDocs),
+				testbed.CheckMetricsReference(page, "## Node and cluster", scrape, nodeMetrics, *updateDocs),
+			)
+		})
+		text := fileText(t, page)
+		for _, name := range firstSubmatches(`# TYPE (bulkhead_\w+)`, scrape) {
+			if !strings.Contains(text, "`"+name+"`") {
+				t.Errorf("%s belongs to no section of %s", name, page)
+			}
+		}
+	})
 	t.Run("prometheus", func(t *testing.T) {
 		skipIfShort(t)
 		ask := startPrometheus(t, n)

@@ -1,6 +1,7 @@
 // Helpers that both browser suites share: Chromium, the CLI, and the checks that every page must pass.
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -23,6 +24,28 @@ export async function until(check) {
     } catch (error) {
       if (Date.now() > end) throw error;
     }
+  }
+}
+
+const running = [];
+
+// start runs a program until stopAll, waits for its output to match pattern, and returns the match.
+export function start(pattern, program, ...args) {
+  const child = spawn(program, args);
+  let output = '';
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (text) => {
+      output += text;
+    });
+  running.push({ child, ended: once(child, 'exit') });
+  return until(() => output.match(pattern) ?? assert.fail(`${program} printed: ${output}`));
+}
+
+// stopAll stops the programs that start has started.
+export async function stopAll() {
+  for (const { child, ended } of running.splice(0)) {
+    child.kill();
+    await ended;
   }
 }
 
@@ -69,9 +92,8 @@ export const variants = [
   ['light', 375],
 ];
 
-// inspect checks the page's accessibility and layout in each chosen variant, and saves screenshots. If doc is
-// set, the wide screenshots are saved under that name for the documentation.
-export async function inspect(page, name, chosen = variants, doc = '') {
+// inspect checks the page's accessibility and layout in each chosen variant, and saves screenshots.
+export async function inspect(page, name, chosen = variants, { fullPage = true } = {}) {
   await settled(page);
   await page.evaluate(axe.source);
   for (const [colorScheme, width] of chosen) {
@@ -92,8 +114,8 @@ export async function inspect(page, name, chosen = variants, doc = '') {
       `${where} scrolls sideways`,
     );
     await page.screenshot({
-      path: `${process.env.BROWSER_SHOTS}/${doc && width > 375 ? `docs/${doc}-${colorScheme}` : where}.png`,
-      fullPage: true,
+      path: `${process.env.BROWSER_SHOTS}/${where}.png`,
+      fullPage,
       caret: 'initial',
     });
     tally.axe++;

@@ -97,7 +97,8 @@ const expected = {
   },
   async cluster({ cli }) {
     const c = await cli('cluster status');
-    const nodes = c.nodes.map((n) => ({ ...n, lease_left_ms: anyValue }));
+    // Opening the screen is audited, and that write to the Raft log changes the fsync percentile.
+    const nodes = c.nodes.map((n) => ({ ...n, lease_left_ms: anyValue, fsync_p99_ms: anyValue }));
     return [
       c.term,
       c.failure_tolerance,

@@ -35,7 +35,6 @@ async function walk(role, screens) {
       page,
       `${screen}-${role}`,
       first || process.env.FULL ? variants : [variants[tally.pages % variants.length]],
-      first && screen,
     );
   }
   if (role === 'admin') {

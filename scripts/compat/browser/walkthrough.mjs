@@ -1,35 +1,13 @@
 // Walks through a team's first day in the console, with a real node, real workers and a real OpenID provider.
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { browser, commandLine, file, inspect, variants, newPage, settled, tally, until } from './browser.mjs';
+import { browser, commandLine, file, inspect, variants, newPage, settled, start, stopAll, tally, until } from './browser.mjs';
 import { compare } from './figures.mjs';
 
 const dir = mkdtempSync(`${tmpdir()}/console-`);
 chmodSync(dir, 0o755); // Workers run under their own user IDs.
-const running = [];
-
-// start runs a program until stopAll, waits for its output to match pattern, and returns the match.
-function start(pattern, program, ...args) {
-  const child = spawn(program, args);
-  let output = '';
-  for (const stream of [child.stdout, child.stderr])
-    stream.on('data', (text) => {
-      output += text;
-    });
-  running.push({ child, ended: once(child, 'exit') });
-  return until(() => output.match(pattern) ?? assert.fail(`${program} printed: ${output}`));
-}
-
-async function stopAll() {
-  for (const { child, ended } of running.splice(0)) {
-    child.kill();
-    await ended;
-  }
-}
 
 async function startProvider() {
   const users = [
@@ -98,9 +76,9 @@ async function press(page, name) {
 }
 
 // submit fills in a form by its labels, inspects the page and submits the form.
-async function submit(page, fields, button, doc) {
+async function submit(page, fields, button) {
   for (const [label, value] of Object.entries(fields)) await page.getByLabel(label).fill(value);
-  await inspect(page, `walkthrough-${tally.pages}`, doc ? variants : [variants[tally.pages % variants.length]], doc);
+  await inspect(page, `walkthrough-${tally.pages}`, [variants[tally.pages % variants.length]]);
   await press(page, button);
 }
 
@@ -112,7 +90,7 @@ async function signIn(origin, issuer, email, wanted) {
     (route) => route.abort(),
   );
   await page.goto(wanted);
-  await inspect(page, 'sign-in', variants.slice(0, 3), 'sign-in');
+  await inspect(page, 'sign-in', variants.slice(0, 3));
   await press(page, 'Continue with');
   const forged = await page.request.get('callback?code=stolen&state=guessed');
   assert.equal(forged.status(), 400);
@@ -205,7 +183,7 @@ async function testFirstDay() {
 
   await press(ada, 'Change limits');
   await submit(ada, { 'Daily budget': '25.00' }, 'Show the plan');
-  await submit(ada, { 'to confirm': 'payments' }, 'Apply the plan', 'plan');
+  await submit(ada, { 'to confirm': 'payments' }, 'Apply the plan');
   await ada.goto('requests');
   await settled(ada);
   const served = await sendRequest();
@@ -230,7 +208,7 @@ async function testFirstDay() {
     .waitFor();
   await olga.getByRole('row', { name: /limits present prod FAIL/ }).waitFor();
 
-  await submit(olga, {}, 'API keys', 'findings');
+  await submit(olga, {}, 'API keys');
   await press(olga, /^Revoke/);
   await submit(olga, { 'to confirm': new URL(olga.url()).searchParams.get('id'), Reason: 'leaked' }, 'Revoke the key');
   assert.equal((await sendRequest()).status, 401);

@@ -13,8 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestEveryPageRendersInChromium runs scripts/compat/browser/screens.mjs, which checks every page in Chromium and takes the
-// screenshots for the documentation.
+// TestEveryPageRendersInChromium runs scripts/compat/browser/screens.mjs, which checks every page in Chromium.
 func TestEveryPageRendersInChromium(t *testing.T) {
 	if os.Getenv("BROWSER_SHOTS") == "" {
 		t.Skip("needs Chromium and Node: run make browser")
@@ -22,7 +21,7 @@ func TestEveryPageRendersInChromium(t *testing.T) {
 	f := newFixture(t)
 	for tenant, receipts := range f.monthOfUsage() {
 		f.recordRequests(receipts...)
-		f.logs[tenant] = f.logs[tenant][len(receipts)-9:] // Keep the list of requests short enough for a screenshot.
+		f.logs[tenant] = f.logs[tenant][len(receipts)-9:] // Keep the list of requests short.
 	}
 	f.withSampleData()
 

@@ -60,8 +60,9 @@ func newMetrics(to prometheus.Registerer) *metrics {
 			Help: "Requests by tenant and result at the gateway. The tenant is empty if no credential was valid.",
 		}, []string{"tenant", "result"}),
 		bodyBytes: reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "body_bytes_total",
-			Help: "Body bytes by tenant and direction."}, []string{"tenant", "direction"}),
-		authRateLimited:    counter("auth_rate_limited_total", "Requests with an invalid credential that got status 429."),
+			Help: "Bytes of request bodies (direction in) and response bodies (direction out).",
+		}, []string{"tenant", "direction"}),
+		authRateLimited:    counter("auth_rate_limited_total", "Requests rejected with 429 after too many failed authentications."),
 		connectionsRefused: counter("connections_refused_total", "Connections closed by a listener limit before authentication."),
 		handshakesFailed:   counter("tls_handshakes_failed_total", "TLS handshakes that did not complete."),
 		workerConns:        new(atomic.Int64),
@@ -85,16 +86,21 @@ func (m *metrics) forTenant(id bulkhead.TenantID) *tenantMetrics {
 
 // registerGauges exports the current counts of t as gauges.
 func (m *metrics) registerGauges(t *tenant) {
-	for name, count := range map[string]*atomic.Int64{
-		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.delayedRejections,
-		"buffered_bytes": &t.bufferedBytes,
+	for _, gauge := range []struct {
+		name, help string
+		count      *atomic.Int64
+	}{
+		{"in_flight", "Requests of the tenant that the gateway is handling.", &t.inFlight},
+		{"connections", "Open connections that count against the tenant's connection limit.", &t.connections},
+		{"delayed_rejections", "Rejections that the gateway is delaying to slow down the tenant's retries.", &t.delayedRejections},
+		{"buffered_bytes", "Bytes of the tenant's requests and responses that are buffered in the gateway.", &t.bufferedBytes},
 	} {
 		// A tenant's gauges are never registered twice, because only the goroutine that adds the tenant to
 		// Gateway.tenants calls this.
 		m.registry.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "bulkhead", Subsystem: "gateway", Name: name,
-			Help:        "Current use of a per-tenant gateway limit.",
+			Namespace: "bulkhead", Subsystem: "gateway", Name: gauge.name,
+			Help:        gauge.help,
 			ConstLabels: prometheus.Labels{"tenant": string(t.id)},
-		}, func() float64 { return float64(count.Load()) })
+		}, func() float64 { return float64(gauge.count.Load()) })
 	}
 }

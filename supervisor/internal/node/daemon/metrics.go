@@ -7,7 +7,6 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/lease"
-	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/gpuslice"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 
@@ -29,7 +28,7 @@ func (n *Node) registerMetrics() {
 			collectWorkerMetrics(out, n.tenants.Statuses())
 			collectGPUSliceMetrics(out, n.gpuSliceManager.Loads())
 			collectCardinalityMetrics(out, view.TenantsAtCardinalityLimit())
-			collectAlertMetrics(out, view)
+			collectAlertMetrics(out, view.Alerts(""))
 		}),
 	)
 	n.metrics.MustRegister(n.audit.collectors()...)
@@ -63,14 +62,14 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 	for _, s := range statuses {
 		tenant := string(s.Tenant)
 		labels := prometheus.Labels{"tenant": tenant}
-		out.gauge("worker_state", "1 for the current state of the tenant's worker.",
+		out.gauge("worker_state", "1 for the worker's state: hibernating, starting, serving, draining, crashed, backing_off or suspended.",
 			1, prometheus.Labels{"tenant": tenant, "state": string(s.State)})
 		out.gauge("worker_requests_in_flight", "Running requests that keep the tenant's worker from hibernating.",
 			float64(s.InFlight), labels)
-		out.gauge("limit_used_ratio", "Used and reserved fraction of the tenant's most exhausted limit, 0 to 1.", s.LimitUsedRatio, labels)
+		out.gauge("limit_used_ratio", "Utilization of the tenant's most used limit, including reservations, 0 to 1.", s.LimitUsedRatio, labels)
 		out.gauge("egress_open", "Open upstream connections of the worker.", float64(s.Egress.Open), labels)
 		out.counter("worker_starts_total", "Starts of the tenant's worker.", float64(s.Counts.Starts), labels)
-		out.counter("worker_start_failures_total", "Starts that failed before the worker was ready.",
+		out.counter("worker_start_failures_total", "Worker starts that failed before the worker was ready.",
 			float64(s.Counts.StartFailures), labels)
 		out.counter("worker_crashes_total", "Unexpected exits of the tenant's worker.", float64(s.Counts.Crashes), labels)
 		out.counter("egress_dials_total", "Upstream connections passed to the worker.", float64(s.Egress.Dials), labels)
@@ -84,7 +83,7 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 		}
 		for _, target := range s.Targets {
 			labels := prometheus.Labels{"tenant": tenant, "provider": target.Provider, "model": target.Model}
-			out.gauge("provider_target_state", "1 for the current circuit breaker state of a provider's model.",
+			out.gauge("provider_target_state", "1 for the circuit breaker state of a provider's model: serving, cooldown or probing.",
 				1, prometheus.Labels{"tenant": tenant, "provider": target.Provider, "model": target.Model, "state": string(target.State)})
 			out.counter("provider_target_failures_total", "Failed attempts at a provider's model since the tenant's worker started.",
 				float64(target.Failures), labels)
@@ -113,17 +112,17 @@ func collectGPUSliceMetrics(out metricSink, loads []gpuslice.Load) {
 // than the ledger stores.
 func collectCardinalityMetrics(out metricSink, atLimit []bulkhead.TenantID) {
 	for _, tenant := range atLimit {
-		out.gauge("usage_cardinality_limit_reached", "1 if the tenant's usage has more distinct names today than the ledger stores.",
+		out.gauge("usage_cardinality_limit_reached", "1 if the tenant has reached the ledger's daily limit of usage rows.",
 			1, prometheus.Labels{"tenant": string(tenant)})
 	}
 }
 
 // collectAlertMetrics exports the number of open usage alerts. It is the same on every node.
-func collectAlertMetrics(out metricSink, view *state.View) {
+func collectAlertMetrics(out metricSink, alerts []command.Alert) {
 	type series struct{ tenant, rule string }
 	open := map[series]float64{}
 	now := time.Now().UnixMilli()
-	for _, alert := range view.Alerts("") {
+	for _, alert := range alerts {
 		if alert.Rule != command.DigestRule && alert.Ack == nil && alert.ExpiresAt > now {
 			open[series{string(alert.Tenant), alert.Rule}]++
 		}
@@ -151,9 +150,9 @@ func (n *Node) collectClusterMetrics(out metricSink) {
 	out.gauge("cluster_failure_tolerance", "Voters that may fail without loss of the quorum; negative if there is no leader.",
 		float64(status.FailureTolerance), nil)
 	out.gauge("cluster_fsync_p99_seconds", "99th percentile of the time for a synced append to the Raft log.", raft.FsyncP99.Seconds(), nil)
-	out.gauge("cluster_lease_left_seconds", "Time for which this node may serve without renewing its lease.", leaseLeft.Seconds(), nil)
-	out.gauge("cluster_raft_lag", "Committed commands that this node has not applied.", float64(raftLag), nil)
-	out.gauge("cluster_replica_lag", "Journal records that the slowest voting replica is behind, over the tenants of this node.",
+	out.gauge("cluster_lease_left_seconds", "Time until the node's lease expires. At 0 it serves no requests.", leaseLeft.Seconds(), nil)
+	out.gauge("cluster_raft_lag", "Committed Raft entries that this node has not applied.", float64(raftLag), nil)
+	out.gauge("cluster_replica_lag", "Largest lag of a voting journal replica, in records, among the tenants of this node.",
 		float64(n.maxReplicaLag()), nil)
 	out.gauge("cluster_state_differs", "Nodes whose replicated state differs from the leader's.", float64(diverged), nil)
 

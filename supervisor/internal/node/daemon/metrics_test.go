@@ -1,17 +1,27 @@
 package daemon
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"flag"
 	"fmt"
 	"maps"
+	"math"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/gpu"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/gpuslice"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 // gatherSamples returns the samples of the named metric, keyed by their label values in order of the names.
@@ -57,5 +67,30 @@ func TestGPULoadAndCardinalityLimitMetricsAreExportedPerTenant(t *testing.T) {
 		if got := gatherSamples(t, name, collect); !maps.Equal(got, want) {
 			t.Errorf("%s = %v, want %v", name, got, want)
 		}
+	}
+}
+
+var updateDocs = flag.Bool("update", false, "rewrite the conditional metrics in docs/reference/metrics.md")
+
+// The end-to-end tests generate the other sections of the page from a running node, which lacks these metrics.
+func TestMetricsReferenceListsConditionalMetrics(t *testing.T) {
+	certs := &certReloader{lastCheck: time.Now().Add(time.Hour)} // There are no files to check.
+	certs.cert.Store(&tls.Certificate{Leaf: &x509.Certificate{}})
+	failingDelivery := alerting.New(alerting.Config{}).FailingSeconds
+	failingDelivery.WithLabelValues("mail")
+
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(certs.expiryMetric(), failingDelivery, collectorFunc(func(out metricSink) {
+		collectWorkerMetrics(out, []tenants.Status{{Tenant: "acme", SliceTime: map[string]time.Duration{"cpu": time.Second}}})
+		collectGPUSliceMetrics(out, []gpuslice.Load{{Tenant: "acme", Claim: "a"}})
+		collectCardinalityMetrics(out, []bulkhead.TenantID{"acme"})
+		collectAlertMetrics(out, []command.Alert{{Tenant: "acme", Rule: "spike", ExpiresAt: math.MaxInt64}})
+	}))
+	scrape := httptest.NewRecorder()
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(scrape, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+
+	const page, include = "../../../../docs/reference/metrics.md", "bulkhead_(?:alert|slice|tls|usage)"
+	if err := testbed.CheckMetricsReference(page, "## Conditional metrics", scrape.Body.String(), include, *updateDocs); err != nil {
+		t.Error(err)
 	}
 }

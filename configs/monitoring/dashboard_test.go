@@ -18,7 +18,7 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/timeseries"
 )
 
-var updateGolden = flag.Bool("update", false, "regenerate board.json")
+var updateGolden = flag.Bool("update", false, "regenerate dashboard.json")
 
 // tenantLabelSelector is the label selector for the tenants that are selected in the dashboard.
 const tenantLabelSelector = `{tenant=~"$tenant"}`
@@ -38,29 +38,29 @@ var panels = []struct{ title, unit, legend, query string }{
 	{title: "Requests"},
 	{"Requests by outcome", "reqps", "{{outcome}}", rateQuery("bulkhead_usage_requests_total"+tenantLabelSelector, "outcome")},
 	{"Requests by tenant", "reqps", "{{tenant}}", topTenQuery(rateQuery("bulkhead_gateway_requests_total"+tenantLabelSelector, "tenant"))},
-	{"Errors", "percentunit", "{{tenant}}", topTenQuery(rateQuery("bulkhead_gateway_errors_total"+tenantLabelSelector, "tenant") + " / " + rateQuery("bulkhead_gateway_requests_total"+tenantLabelSelector, "tenant"))},
-	{"Duration, median", "s", "{{tenant}}", topTenQuery(quantileQuery(0.5, "bulkhead_gateway_request_duration_seconds_bucket"+tenantLabelSelector, "tenant"))},
+	{"Error rate", "percentunit", "{{tenant}}", topTenQuery(rateQuery("bulkhead_gateway_errors_total"+tenantLabelSelector, "tenant") + " / " + rateQuery("bulkhead_gateway_requests_total"+tenantLabelSelector, "tenant"))},
+	{"Request duration (p50)", "s", "{{tenant}}", topTenQuery(quantileQuery(0.5, "bulkhead_gateway_request_duration_seconds_bucket"+tenantLabelSelector, "tenant"))},
 	{exemplarPanelTitle, "s", "{{tenant}}", topTenQuery(quantileQuery(0.99, "bulkhead_gateway_request_duration_seconds_bucket"+tenantLabelSelector, "tenant"))},
-	{"In flight", "short", "{{tenant}}", topTenQuery("sum by (tenant) (bulkhead_gateway_in_flight" + tenantLabelSelector + ")")},
+	{"Requests in flight", "short", "{{tenant}}", topTenQuery("sum by (tenant) (bulkhead_gateway_in_flight" + tenantLabelSelector + ")")},
 	{title: "Cost"},
 	{"Estimated cost per hour", "short", "{{tenant}}, {{currency}}", topTenQuery("3600 * " + rateQuery("bulkhead_usage_cost_units_total"+tenantLabelSelector, "tenant, currency"))},
 	{"Tokens per second", "short", "{{meter}}", rateQuery("bulkhead_usage_tokens_total"+tenantLabelSelector, "meter")},
 	{"Highest limit utilization", "percentunit", "{{tenant}}", topTenQuery("max by (tenant) (bulkhead_limit_used_ratio" + tenantLabelSelector + ")")},
 	{title: "Providers (all tenants)"},
-	{"First token, p95", "s", "{{provider}}/{{gen_ai_request_model}}", quantileQuery(0.95, "gen_ai_server_time_to_first_token_seconds_bucket", "provider, gen_ai_request_model")},
-	{"Attempt, p95", "s", "{{provider}}/{{gen_ai_request_model}}", quantileQuery(0.95, "gen_ai_client_operation_duration_seconds_bucket", "provider, gen_ai_request_model")},
+	{"Time to first token (p95)", "s", "{{provider}}/{{gen_ai_request_model}}", quantileQuery(0.95, "gen_ai_server_time_to_first_token_seconds_bucket", "provider, gen_ai_request_model")},
+	{"Attempt duration (p95)", "s", "{{provider}}/{{gen_ai_request_model}}", quantileQuery(0.95, "gen_ai_client_operation_duration_seconds_bucket", "provider, gen_ai_request_model")},
 	{"Failed attempts", "reqps", "{{provider}}: {{error_type}}", rateQuery(`gen_ai_client_operation_duration_seconds_count{error_type!=""}`, "provider, error_type")},
 	{title: "Nodes"},
-	{"Workers", "short", "{{state}}", "sum by (state) (bulkhead_worker_state" + tenantLabelSelector + ")"},
-	{"Supervisor's CPU", "percentunit", "{{instance}}", rateQuery(`process_cpu_seconds_total{job="bulkhead"}`, "instance")},
-	{"Supervisor's memory", "bytes", "{{instance}}", `process_resident_memory_bytes{job="bulkhead"}`},
+	{"Workers by state", "short", "{{state}}", "sum by (state) (bulkhead_worker_state" + tenantLabelSelector + ")"},
+	{"Supervisor CPU", "percentunit", "{{instance}}", rateQuery(`process_cpu_seconds_total{job="bulkhead"}`, "instance")},
+	{"Supervisor memory", "bytes", "{{instance}}", `process_resident_memory_bytes{job="bulkhead"}`},
 	{title: "Cluster"},
 	{"Node failure tolerance", "short", "{{instance}}", "bulkhead_cluster_failure_tolerance"},
-	{"Synced write, p99", "s", "{{instance}}", "bulkhead_cluster_fsync_p99_seconds"},
-	{"Free disk", "percentunit", "{{instance}}", "bulkhead_cluster_disk_free_ratio"},
+	{"Raft fsync latency (p99)", "s", "{{instance}}", "bulkhead_cluster_fsync_p99_seconds"},
+	{"Free disk space", "percentunit", "{{instance}}", "bulkhead_cluster_disk_free_ratio"},
 }
 
-const exemplarPanelTitle = "Duration, p99, with traces"
+const exemplarPanelTitle = "Request duration (p99)"
 
 func buildDashboard() (dashboard.Dashboard, error) {
 	source := common.DataSourceRef{Type: cog.ToPtr("prometheus"), Uid: cog.ToPtr("${source}")}
@@ -81,7 +81,7 @@ func buildDashboard() (dashboard.Dashboard, error) {
 	return b.Build()
 }
 
-// board.json must match the generated dashboard and conform to the schema of Grafana's SDK.
+// dashboard.json must match the generated dashboard and conform to the schema of Grafana's SDK.
 func TestGrafanaDashboardFileMatchesGeneratorAndSchema(t *testing.T) {
 	made, err := buildDashboard()
 	mustSucceed(t, err)
@@ -89,11 +89,11 @@ func TestGrafanaDashboardFileMatchesGeneratorAndSchema(t *testing.T) {
 	mustSucceed(t, err)
 	want = append(want, '\n')
 	if *updateGolden {
-		mustSucceed(t, os.WriteFile("board.json", want, 0o644))
+		mustSucceed(t, os.WriteFile("dashboard.json", want, 0o644))
 	}
-	have := readFile(t, "board.json")
+	have := readFile(t, "dashboard.json")
 	if have != string(want) {
-		t.Error("board.json is out of date; run this test with -update")
+		t.Error("dashboard.json is out of date; run this test with -update")
 	}
 	cog.NewRuntime().RegisterPanelcfgVariant(timeseries.VariantConfig())
 	faults := func(text string) cog.BuildErrors { // the SDK returns an empty list instead of nil
@@ -107,8 +107,8 @@ func TestGrafanaDashboardFileMatchesGeneratorAndSchema(t *testing.T) {
 		t.Error(list)
 	}
 	for _, field := range []string{"gridPos", "showLegend", "includeAll"} {
-		if len(faults(strings.Replace(have, field, "misspelt", 1))) == 0 {
-			t.Errorf("a misspelt %s passes, so the check proves nothing", field)
+		if len(faults(strings.Replace(have, field, "misspelled", 1))) == 0 {
+			t.Errorf("a misspelled %s passes, so the check proves nothing", field)
 		}
 	}
 	var loaded dashboard.Dashboard
