@@ -28,6 +28,8 @@ func startDemo(t *testing.T) *node {
 	n := newNode(t)
 	n.ConfigureDev("--demo")
 	env := []string{"TZ=" + timeZoneAtMidday(), "OPENAI_API_KEY=sk-never-used"}
+	// The demo must ignore provider keys even without the flag that the test bed passes.
+	n.Args = slices.DeleteFunc(n.Args, func(arg string) bool { return arg == "--ignore-provider-keys" })
 	n.Command = func(program string, args ...string) *exec.Cmd {
 		return exec.Command("env", slices.Concat(env, []string{program}, args)...)
 	}
@@ -63,7 +65,7 @@ func TestDemoShowsWhatItAnnounces(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v:\n%s", err, out)
 		}
-		for _, want := range []string{`legal +chat-private`, `research +spike`, `engineering, ` + month + `: [1-9]`, `email:1`, `"hello"`} {
+		for _, want := range []string{`support +chat-small`, `research +\w+ +spike`, `engineering, ` + month + `: [1-9]`, `email:1`, `"hello"`} {
 			if !regexp.MustCompile(want).Match(out) {
 				t.Errorf("no match of %s in:\n%s", want, out)
 			}

@@ -55,7 +55,7 @@ async function inspectDemo() {
   const [, link, origin, month] = await start(
     /((http:\S+)\/console\/\S+)\s.*statement show (\S+).*now serves/s,
     file('bin/bulkhead'),
-    ...['dev', '--demo', '--data', `${dir}/data`, '--listen', '127.0.0.1:0', '--admin-listen', '127.0.0.1:0'],
+    ...['dev', '--demo', '--ignore-provider-keys', '--data', `${dir}/data`, '--listen', '127.0.0.1:0', '--admin-listen', '127.0.0.1:0'],
   );
   const [, token] = readFileSync(`${dir}/data/dev.env`, 'utf8').match(/^BULKHEAD_TOKEN=(.*)/m);
   const cli = commandLine(origin, token);

@@ -6,7 +6,7 @@ import { browser, commandLine, inspect, variants, newPage, tally, until } from '
 import { compare } from './figures.mjs';
 
 const [origin, request, month] = process.argv.slice(2);
-const commonScreens = 'overview tenant keys users policies routes gpus tenants';
+const commonScreens = 'overview tenant keys users policies routes models gpus tenants';
 const roles = {
   admin: `${commonScreens} requests request cluster audit statements statement launch`,
   owner: `${commonScreens} requests request audit statements statement launch`,

@@ -60,17 +60,13 @@ func markDemoDataDir(dataDir string) error {
 
 // runDemo runs a node with the simulated company of package demo until ctx ends. It sets up no provider from the environment.
 func runDemo(ctx context.Context, opts Options) error {
-	cfg := singleNodeConfig(opts)
-	cfg.NodeID = "demo"
-	cfg.Cluster.Name = demoClusterName
-	cfg.Log.Level = "error" // The demo's alerts and its worker crash are logged as warnings.
 	if err := markDemoDataDir(opts.Data); err != nil {
 		return err
 	}
 	history := func(view *state.View, tenant bulkhead.TenantID) []control.SimulatedRequest {
 		return demo.History(view, tenant, time.Now())
 	}
-	node, err := openNode(ctx, cfg, daemon.Options{CreateKey: true, Version: opts.Version, SimulatedHistory: history})
+	node, err := openNode(ctx, singleNodeConfig(opts), daemon.Options{CreateKey: true, Version: opts.Version, SimulatedHistory: history})
 	if err != nil {
 		return err
 	}

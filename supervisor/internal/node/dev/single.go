@@ -61,6 +61,11 @@ func singleNodeConfig(opts Options) configs.Server {
 	cfg.Cluster.KeyFile = filepath.Join(opts.Data, "cluster.key")
 	cfg.Isolation.Mode = configs.BestEffort
 	cfg.Log.Level = "warn"
+	if opts.Demo {
+		cfg.NodeID = "demo"
+		cfg.Cluster.Name = demoClusterName
+		cfg.Log.Level = "error" // The demo's alerts and its worker crash are logged as warnings.
+	}
 	return cfg
 }
 
