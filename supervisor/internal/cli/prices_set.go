@@ -108,6 +108,8 @@ func (a *app) pricesSetCommand() *cobra.Command {
 	for class := range bulkhead.Class(bulkhead.NumClasses) {
 		c.Flags().String(priceFlagName(class), "", priceFlagHelp(class))
 	}
+	// The price flag --output hides the global flag of that name, so -o needs another long name here.
+	c.Flags().VarP(&a.outputFlag, "format", "o", "output format: table, json, yaml or csv")
 	c.Flags().StringVar(&conditions.Tier, "tier", "", "set the price of this service tier, such as flex or priority")
 	c.Flags().Int64Var(&conditions.Above, "above", 0, "set the price of requests whose prompt has more than this number of tokens")
 	edit.addFlags(c)
@@ -120,11 +122,11 @@ func priceFlagHelp(class bulkhead.Class) string {
 	name := strings.ReplaceAll(class.Name(), "_", " ")
 	switch fallback := class.PriceFallback(); {
 	case class.Kind() == bulkhead.NonTokenUnits:
-		return "`AMOUNT` per unit of " + name
+		return "price per unit of " + name
 	case fallback == class:
-		return "`AMOUNT` per million " + name + " tokens"
+		return "price per million " + name + " tokens"
 	default:
-		return "`AMOUNT` per million " + name + " tokens (default: --" + priceFlagName(fallback) + ")"
+		return "price per million " + name + " tokens (default: --" + priceFlagName(fallback) + ")"
 	}
 }
 

@@ -65,7 +65,10 @@ func TestRemovingPriceInUseNeedsConfirmation(t *testing.T) {
 		{"pricebook", "delete", "default"},
 		{"apply", "-f", s.tempFile("other.yaml", strings.Replace(priceBookManifest, "model: m", "model: other", 1))},
 	} {
-		s.mustFail(cli.ExitUsage, "! removes prices that are in use from Provider main (m)", command...)
+		status, _, errs := s.run(command...)
+		if status != cli.ExitUsage || !strings.Contains(errs, "! removes prices that are in use from Provider main (m)") {
+			t.Errorf("%v: exit %d\n%s", command, status, errs)
+		}
 	}
 	s.mustPrint(strings.Fields("delete pricebook default --dry-run"), "spec.prices[main/m]", "dry run")
 	s.mustPrint(strings.Fields("prices list main/m"), "default@1")
