@@ -29,7 +29,7 @@ func TestSettingOnePriceKeepsAllOthers(t *testing.T) {
 	s, _ := startNode(t)
 	s.mustRun("apply", "-f", s.tempFile("providers.yaml", pricedProvidersManifest+"---\n"+priceBookManifest))
 
-	s.mustPrint(strings.Fields("prices set openai/gpt-5 --input 1 --output 8 --dry-run -o yaml"), "revision: 1", "model: m", "model: gpt-5")
+	s.mustPrint(strings.Fields("prices set openai/gpt-5 --input 1 --output 8 --dry-run -o yaml"), `revision: "1"`, "model: m", "model: gpt-5")
 	s.mustPrint(strings.Fields("prices set openai/gpt-5 --input 1 --output 8 --cache-read 0.1"),
 		"spec.prices[openai/gpt-5]: (none) -> input 1.00, cache_read 0.10, output 8.00; added, overrides the catalog\n")
 	s.mustPrint(strings.Fields("prices set openai/gpt-5 --output 9"), "-> input 1.00, cache_read 0.10, output 9.00; changed")
