@@ -147,7 +147,7 @@ func splitCommaSeparated(text string) []string {
 // Response implements provider.Adapter.
 func (*Adapter) Response(_ context.Context, c *provider.Call, upstream *provider.UpstreamResponse) (*provider.Response, error) {
 	if upstream.Status < 200 || upstream.Status > 299 {
-		return &provider.Response{Err: normalize.ParseFailure(upstream.Status, upstream.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(upstream.Status, upstream.Body)}, nil
 	}
 	if needsTranslation(c) {
 		return translate.BuildResponse(c, func(w *translate.Writer) error { return readResponse(upstream.Body, w) })

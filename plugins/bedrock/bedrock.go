@@ -60,8 +60,7 @@ func operationPath(c *provider.Call, plain, stream string) string {
 // Response implements provider.Adapter.
 func (*Adapter) Response(ctx context.Context, c *provider.Call, upstream *provider.UpstreamResponse) (*provider.Response, error) {
 	if upstream.Status < 200 || upstream.Status > 299 {
-		code := exceptionStatus(upstream.Header["x-amzn-errortype"], upstream.Status)
-		return &provider.Response{Err: normalize.ParseFailure(code, upstream.Body, c.Body)}, nil
+		return &provider.Response{Err: parseException(upstream.Header["x-amzn-errortype"], upstream.Status, upstream.Body)}, nil
 	}
 	if isClaude(c) {
 		return anthropic.New().Response(ctx, c, upstream)
@@ -78,7 +77,7 @@ func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, 
 	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error {
 		name := string(e.Name)
 		if strings.HasSuffix(name, "Exception") {
-			return &translate.ProviderError{Failure: normalize.ParseFailure(exceptionStatus(name, 500), e.Data, nil)}
+			return &translate.ProviderError{Failure: parseException(name, 500, e.Data)}
 		}
 		err := readResponse(e.Data, w)
 		if name == "metadata" && err == nil {
@@ -86,6 +85,15 @@ func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, 
 		}
 		return err
 	}), nil
+}
+
+// parseException classifies an error response or event. exception is its type, such as "ValidationException", which a
+// colon and a URL may follow.
+func parseException(exception string, status int, body []byte) *provider.Failure {
+	failure := normalize.ParseFailure(exceptionStatus(exception, status), body)
+	name, _, _ := strings.Cut(exception, ":")
+	failure.ProviderCode = cmp.Or(failure.ProviderCode, strings.ToValidUTF8(name, ""))
+	return failure
 }
 
 // exceptionStatus returns the HTTP status that corresponds to a Bedrock exception name, or otherwise

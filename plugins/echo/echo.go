@@ -106,7 +106,7 @@ func readEvent(raw []byte, w *translate.Writer) error {
 func (*Adapter) Response(_ context.Context, c *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
 	switch {
 	case r.Status != 200:
-		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body)}, nil
 	case c.Endpoint != bulkhead.Embeddings:
 		return translate.BuildResponse(c, func(w *translate.Writer) error { return readEvent(r.Body, w) })
 	}

@@ -71,7 +71,7 @@ func apiMethodURLPath(c *provider.Call, name string) string {
 func (*Adapter) Response(_ context.Context, c *provider.Call, upstream *provider.UpstreamResponse) (*provider.Response, error) {
 	switch {
 	case upstream.Status < 200 || upstream.Status > 299:
-		return &provider.Response{Err: normalize.ParseFailure(upstream.Status, upstream.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(upstream.Status, upstream.Body)}, nil
 	case c.Endpoint == bulkhead.Embeddings:
 		return embeddingsResponse(c, upstream.Body), nil
 	}

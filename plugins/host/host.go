@@ -171,8 +171,7 @@ func (a *Adapter) allowProcessStart(now time.Time) bool {
 	return true
 }
 
-// pluginError returns a generic 502 error for the client, with err as the cause for the log.
+// pluginError returns a 502 error for the client, with err as the cause for the log.
 func (a *Adapter) pluginError(code bulkhead.Code, err error) *bulkhead.Error {
-	return bulkhead.NewError(code, "The adapter of the provider failed.").
-		WithCause(fmt.Errorf("plugin %s: %w", a.cfg.Name, err))
+	return code.Errorf("The provider's plugin %q failed.", a.cfg.Name).WithCause(fmt.Errorf("plugin %s: %w", a.cfg.Name, err))
 }

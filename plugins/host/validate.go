@@ -85,8 +85,11 @@ func sanitizeFailure(f *provider.Failure) {
 		f.Kind = sanitizeErrorKind(f.Kind)
 	}
 	f.Code, f.Message = sanitizeErrorCode(f.Code), sanitizeMessage(f.Message)
-	if !isPrintable(f.Param, maxNameLength) {
+	if !isPrintable(f.Param, maxErrorMessageLength) {
 		f.Param = ""
+	}
+	if len(f.ProviderMessage) > provider.MaxProviderMessageBytes { // the worker redacts it, which takes time
+		f.ProviderMessage = ""
 	}
 	f.RetryAfter = min(max(f.RetryAfter, 0), maxRetryAfterMillis)
 }
@@ -124,7 +127,7 @@ func sanitizeErrorCode(code bulkhead.Code) bulkhead.Code {
 // sanitizeMessage returns s if it is a short printable message, and a generic message otherwise.
 func sanitizeMessage(s string) string {
 	if s == "" || !isPrintable(s, maxErrorMessageLength) {
-		return "The provider failed."
+		return bulkhead.CodePluginError.Message()
 	}
 	return s
 }

@@ -12,46 +12,40 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// ParseFailure classifies a provider's error response. request is the body that caused it. The
-// failure is marked as not charged, because providers charge only for 2xx responses.
-//
-// The provider's text is not passed on, because it may quote a credential or an address. The
-// message contains only the numbers that errorPatterns extracts and field names that occur in
-// request.
-func ParseFailure(status int, body, request []byte) *provider.Failure {
+// ParseFailure classifies a provider's error response and extracts its message, code and parameter. The
+// body may be JSON, HTML or plain text. The failure is marked as not charged, because providers charge only
+// for 2xx responses.
+func ParseFailure(status int, body []byte) *provider.Failure {
 	var lines strings.Builder
 	lines.WriteByte('\n')
 	flattenJSON(&lines, "error", body, 0)
-	text := lines.String()
-	code, captures := matchErrorPatterns(text)
+	flattened := lines.String()
+	code, captures := matchErrorPatterns(flattened)
 	if code == "" || status == 402 {
 		code = codeForStatus(status)
 	}
 
-	field := captures["field"]
-	if !fieldOccursIn(field, request) {
-		field = ""
-	}
-	blamesOtherField := field != "" && field != "model"
-	if code == bulkhead.CodeUpstreamNotFound && (blamesOtherField || strings.Contains(text, " with id '")) {
+	text := parseErrorText(body)
+	param := cmp.Or(text.param, captures["field"])
+	blamesOtherField := param != "" && param != "model"
+	if code == bulkhead.CodeUpstreamNotFound && (blamesOtherField || strings.Contains(flattened, " with id '")) {
 		// The model exists; it is an ID in the client's request that the provider did not find.
 		code = bulkhead.CodeUpstreamReferenceUnknown
 	}
 
 	f := provider.NewFailure(code)
 	f.NotCharged = true
+	f.ProviderMessage = text.message()
+	f.ProviderCode = strings.ToValidUTF8(text.code, "")
+	f.Param = strings.ToValidUTF8(param, "")
 	f.RetryAfter = parseRetryDelay(captures["wait"]).Milliseconds()
-	if f.RetryAfter == 0 && (code == bulkhead.CodeUpstreamConflict || strings.Contains(text, "=Loading model\n")) {
+	if f.RetryAfter == 0 && (code == bulkhead.CodeUpstreamConflict || strings.Contains(flattened, "=Loading model\n")) {
 		f.RetryAfter = defaultRetryAfter.Milliseconds()
 	}
 
 	switch f.Kind {
 	case bulkhead.InvalidRequest, bulkhead.NotFound, bulkhead.Conflict, bulkhead.TooLarge, bulkhead.UnsupportedMedia:
-		f.Param = field
-		f.Message = clientMessage(f, field, captures)
-		if openAICode := captures["code"]; openAICode != "" && code != bulkhead.CodeContextLengthExceeded {
-			f.Code = bulkhead.Code(openAICode)
-		}
+		f.Message = messageWithLimit(code, captures["limit"], captures["given"])
 	default:
 		f.Retryable = true
 	}
@@ -63,14 +57,28 @@ func ParseFailure(status int, body, request []byte) *provider.Failure {
 const defaultRetryAfter = 5 * time.Second
 
 // ParseInlineFailure classifies an error object that arrived in a response or stream with status
-// 200. Its "code" field often holds the HTTP status that it stands for. The provider may have
-// generated tokens before the error, so pass the result to MarkUncharged.
+// 200. The provider may have generated tokens before the error, so pass the result to MarkUncharged.
 func ParseInlineFailure(errorObject []byte) *provider.Failure {
-	status, _ := rawjson.TokenCount(bytes.Trim(rawjson.Find(errorObject, "code"), `"`))
-	if status < 400 || status > 599 {
-		status = 500
+	return ParseFailure(inlineStatus(errorObject), errorObject)
+}
+
+// inlineStatus returns the HTTP status that an error object stands for. Its "code" field often holds that status.
+func inlineStatus(errorObject []byte) int {
+	code := bytes.Trim(rawjson.Find(errorObject, "code"), `"`)
+	if status, _ := rawjson.TokenCount(code); status >= 400 && status <= 599 {
+		return int(status)
 	}
-	return ParseFailure(int(status), errorObject, nil)
+
+	errorType, _ := rawjson.String(rawjson.Find(errorObject, "type"))
+	switch {
+	case errorType == "invalid_request_error", invalidRequestCodePattern().Match(code):
+		return 400
+	case errorType == "not_found_error":
+		return 404
+	case errorType == "request_too_large":
+		return 413
+	}
+	return 500
 }
 
 // InvalidResponse returns the retryable failure for a provider response that cannot be parsed.
@@ -110,54 +118,27 @@ func codeForStatus(status int) bulkhead.Code {
 	return bulkhead.CodeUpstreamUnexpectedStatus
 }
 
-// clientMessage returns the message of f, extended by the field and limits that the client needs
-// to fix its request.
+// messageWithLimit returns the message for code. If the request exceeds a size limit, the message states the limit and
+// the given size in the same words for every provider. Either number may be empty.
 //
 // Coding agents compact their conversation when they find certain phrases, and parse the numbers
 // in them. Claude Code matches "prompt is too long: N tokens > M", opencode and Cline match
 // "maximum context length is M tokens", qwen-code matches either, and Codex matches the code.
-func clientMessage(f *provider.Failure, field string, captures map[string]string) string {
-	limit, given := captures["limit"], captures["given"]
-	if f.Code == bulkhead.CodeContextLengthExceeded {
-		if limit == "" {
-			return f.Message
-		}
-		maximum, _ := strconv.Atoi(limit)
-		if n, _ := strconv.Atoi(given); n <= maximum { // missing, or the provider's count excludes the requested output
-			return "Prompt is too long. This model's maximum context length is " + limit +
-				" tokens. Please reduce the length of the messages."
-		}
-		return "Prompt is too long: " + given + " tokens > " + limit + " maximum. This model's maximum context length is " + limit +
-			" tokens. However, you requested " + given + " tokens. Please reduce the length of the messages."
+func messageWithLimit(code bulkhead.Code, limit, given string) string {
+	if code == bulkhead.CodeUpstreamTooLarge && limit != "" && given != "" {
+		return code.Errorf("The request has a size of %.20s, and the provider's limit is %.20s.", given, limit).Message
 	}
-	if say := captures["say"]; say != "" {
-		return strings.TrimPrefix(field+": ", ": ") + say + "."
+	if code != bulkhead.CodeContextLengthExceeded || limit == "" {
+		return code.Message()
 	}
-	var parts []string
-	for _, p := range [...][2]string{{"field ", field}, {"limit ", limit}, {"given ", given}, {"better use ", captures["use"]}} {
-		if p[1] != "" {
-			parts = append(parts, p[0]+p[1])
-		}
-	}
-	if parts == nil {
-		return f.Message
-	}
-	return strings.TrimSuffix(f.Message, ".") + ": " + strings.Join(parts, ", ") + "."
-}
 
-// fieldOccursIn reports whether each name in a field path such as "tools[0].function" occurs in
-// request or is a well-known field. This keeps arbitrary provider text out of the message.
-// Anthropic inserts "custom" into the path of a tool.
-func fieldOccursIn(field string, request []byte) bool {
-	wellKnown := []string{"model", "messages", "input", "prompt", "max_tokens", "max_completion_tokens", "max_output_tokens", "custom"}
-	for name := range strings.FieldsFuncSeq(field, func(r rune) bool { return strings.ContainsRune(".[]", r) }) {
-		_, err := strconv.ParseUint(name, 10, 10)
-		isIndex := err == nil
-		if !isIndex && !bytes.Contains(request, []byte(`"`+name+`"`)) && !slices.Contains(wellKnown, name) {
-			return false
-		}
+	maximum, _ := strconv.Atoi(limit)
+	tokens, _ := strconv.Atoi(given)
+	if tokens <= maximum { // missing, or the provider's count excludes the requested output
+		return code.Errorf("Prompt is too long. This model's maximum context length is %d tokens.", maximum).Message
 	}
-	return len(field) <= 64
+	return code.Errorf("Prompt is too long: %d tokens > %d maximum. This model's maximum context length is %d tokens. "+
+		"However, you requested %d tokens.", tokens, maximum, maximum, tokens).Message
 }
 
 // parseRetryDelay parses a delay such as "1.5s", "1m23.4s", "26 seconds", or a bare number of

@@ -106,7 +106,7 @@ var recordedErrors = []struct {
 
 func TestRealProviderErrorsMapToExpectedGatewayErrors(t *testing.T) {
 	for _, r := range recordedErrors {
-		f := ParseFailure(r.status, []byte(r.body), []byte(sampleRequest))
+		f := ParseFailure(r.status, []byte(r.body))
 		e := f.ClientError()
 		got := fmt.Sprint(e.Status(), " ", e.Code)
 		if e.Param != "" {
@@ -159,7 +159,7 @@ func TestProviderErrorTextNeverReachesClient(t *testing.T) {
 				secrets = append(secrets, string(secret))
 				return [...]string{"", s + " ", s, s + "."}[random.IntN(4)] + string(secret) + [...]string{"", " " + s}[random.IntN(2)]
 			}))
-			e := ParseFailure(r.status, body, []byte(sampleRequest)).ClientError()
+			e := ParseFailure(r.status, body).ClientError()
 			seen := string(e.Body(bulkhead.OpenAI, "")) + string(e.Body(bulkhead.Anthropic, ""))
 			for _, s := range secrets {
 				if strings.Contains(seen, s) {
@@ -214,6 +214,6 @@ func TestRetryDelayFormatsAreParsed(t *testing.T) {
 
 func BenchmarkFailure(b *testing.B) {
 	for b.Loop() {
-		ParseFailure(429, []byte(recordedErrors[len(recordedErrors)-11].body), []byte(sampleRequest))
+		ParseFailure(429, []byte(recordedErrors[len(recordedErrors)-11].body))
 	}
 }

@@ -14,10 +14,8 @@ import (
 // captures are extracted from an error:
 //
 //	{limit} {given}  the allowed and the actual value of a number
-//	{field} {use}    the invalid field, and the field to use instead
+//	{field}          the invalid field, if the error has no parameter
 //	{wait}           the delay before a retry
-//	{code}           one of OpenAI's codes for an invalid request
-//	(?P<say>...)     literal text that clients match to fix their next request
 type errorPattern struct {
 	code       bulkhead.Code // error code that a match implies; empty if the pattern only extracts details
 	expression string        // regular expression with the placeholders above
@@ -36,9 +34,11 @@ var errorPatterns = [...]errorPattern{
 	// Billing and credentials. Some of these arrive with status 400 or 429.
 	{codeNoCredit, `\n(?:code|type)=(?:insufficient_quota|credit_balance_exhausted|exceeded_current_quota_error)\n`}, // OpenAI, Moonshot
 	{codeNoCredit, `\n(?:code|type|error_code)=(?:billing_\w+|(?:\w+_)?spend_limit_(?:exceeded|reached))\n`},         // OpenAI, Anthropic
-	{codeNoCredit, `credit balance is too low`},                     // Anthropic, with 400
-	{codeNoCredit, `\nquotaId=\w*PerDay`},                           // Gemini: google.rpc.QuotaFailure
-	{bulkhead.CodeUpstreamAuthFailed, `\nreason=API_KEY_INVALID\n`}, // Gemini, with 400
+	{codeNoCredit, `credit balance is too low`},                      // Anthropic, with 400
+	{codeNoCredit, `\nquotaId=\w*PerDay`},                            // Gemini: google.rpc.QuotaFailure
+	{bulkhead.CodeUpstreamAuthFailed, `\nreason=API_KEY_INVALID\n`},  // Gemini, with 400
+	{bulkhead.CodeUpstreamAuthFailed, `\ncode=invalid_api_key\n`},    // OpenAI's code, which proxies send with other statuses
+	{bulkhead.CodeUpstreamAuthFailed, `=Incorrect API key provided`}, // xAI, with 400
 
 	// Per-minute limits. A request that alone exceeds the limit cannot succeed after a delay.
 	{bulkhead.CodeUpstreamTooLarge, `Request too large for .*: Limit {limit}, Requested {given}`}, // OpenAI, Groq
@@ -59,6 +59,8 @@ var errorPatterns = [...]errorPattern{
 	{codePromptTooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`},
 	// llama.cpp: tools/server/server-common.cpp
 	{codePromptTooLong, `\ntype=exceed_context_size_error\n`},
+	// llama.cpp, if the context fills up during generation
+	{codePromptTooLong, `Context size has been exceeded`},
 	// llama.cpp, with 500 in older builds
 	{codePromptTooLong, `exceeds the available context size`},
 	// TGI, TEI: router/src/validation.rs
@@ -107,34 +109,20 @@ var errorPatterns = [...]errorPattern{
 		bulkhead.CodeContentFilter,
 		`\n(?:code=(?:content_filter|content_policy_violation|data_inspection_failed)\n|flagged_input=)`,
 	},
-	{"", `\ncode={code}\n`},
-	{"", `\nparam={field}\n`},                                                            // OpenAI
-	{"", `\nloc=(?:body\nloc=)?{field}\n`},                                               // FastAPI: vLLM, SGLang, Mistral
-	{"", `'loc': \('body', '{field}'`},                                                   // FastAPI's location as text: vLLM
-	{"", `is too large: {given}\. ?This model supports at most {limit}`},                 // OpenAI
-	{"", `(?P<field>max_tokens): {given} > {limit}, which`},                              // Anthropic
-	{"", `valid range of {field} is \[\d+, {limit}\]`},                                   // DeepSeek
-	{"", `xpected an? \w+ with \w+ length {limit}, but got an? \w+ with length {given}`}, // OpenAI
-	{"", `xpected a value [<>]=? {limit}(?:, but got {given})?`},                         // OpenAI, Volcano
-	{"", `\n(?:le|lt|ge|gt|max_length|min_length)={limit}\n`},                            // FastAPI
-	{"", `batch size {given} > maximum allowed batch size {limit}`},                      // TEI: core/src/infer.rs
-	{"", `maximum: {given} bytes > {limit} bytes`},                                       // Anthropic: images
-	{"", `Use '{use}' instead`},                                                          // OpenAI
-	{"", `message={field}: (?P<say>Extra inputs are not permitted)`},                     // Anthropic: anthropics/claude-code issue 21612
-	{"", "message={field}: (?P<say>Invalid `signature` in `thinking` block)"},
-	// anthropics/claude-code issue 63469
-	{"", `message=messages: (?P<say>Unexpected role "system"\. The Messages API accepts a top-level .system. parameter, ` +
-		`not "system" as an input message role)`},
-	// anthropics/claude-code issue 13770
-	{"", "message=(?P<say>Unexpected value\\(s\\) (?:`[a-z0-9-]+-20\\d\\d-\\d\\d-\\d\\d`(?:, )?)+ for the `anthropic-beta` header)"},
+	{"", `'loc': \('body', '{field}'`},                 // FastAPI's location as text: vLLM
+	{"", `message=(?P<field>[a-z]+[_.][a-z_.0-9]+): `}, // Anthropic
+	{"", `valid range of {field} is `},                 // DeepSeek
+	{"", `\nfield={field}\n`},                          // Gemini: google.rpc.BadRequest
 
 	// Retry delays.
 	{"", `\n(?:retryDelay|retry_after|estimated_time)={wait}\n`}, // Gemini: google.rpc.RetryInfo; LiteLLM; Hugging Face
 	{"", `ry(?: again)? (?:in|after) {wait}`},                    // OpenAI "1.5s", Groq "1m23.4s", Azure "26 seconds"
 }
 
-// openAIInvalidRequestCodePattern matches the error codes of OpenAI's API that describe an invalid request.
-const openAIInvalidRequestCodePattern = `(?:invalid|unsupported|missing_required|unknown)_` +
+// invalidRequestCodePattern matches the error codes of OpenAI's API that describe an invalid request.
+var invalidRequestCodePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile("^(?:" + invalidRequestCodes + ")$") })
+
+const invalidRequestCodes = `(?:invalid|unsupported|missing_required|unknown)_` +
 	`(?:value|type|parameter|json_schema|function_parameters|prompt)|` +
 	`(?:string|array|integer|decimal)_(?:above|below)_(?:max|min)_(?:length|value)|` +
 	`invalid_(?:base64_)?image(?:_url|_format|_mode)?|` +
@@ -149,9 +137,7 @@ var compiledPatterns = sync.OnceValue(func() (p [len(errorPatterns)]*regexp.Rege
 	groups := strings.NewReplacer(
 		"{limit}", "(?P<limit>"+number+")",
 		"{given}", "(?P<given>"+number+")",
-		"{code}", "(?P<code>"+openAIInvalidRequestCodePattern+")",
 		"{field}", `(?P<field>[\w.\[\]]+)`,
-		"{use}", `(?P<use>max_\w+_tokens)`,
 		"{wait}", "(?P<wait>(?:"+number+" ?[a-z]*)+)",
 	)
 	for i := range errorPatterns {

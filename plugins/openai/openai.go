@@ -75,7 +75,7 @@ func (*Adapter) Response(_ context.Context, c *provider.Call, upstream *provider
 	status, body := upstream.Status, upstream.Body
 	switch {
 	case status < 200 || status > 299:
-		return &provider.Response{Err: normalize.ParseFailure(status, body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(status, body)}, nil
 	case len(body) == 0:
 		return &provider.Response{Err: emptyResponseFailure(new(normalize.UsageReports))}, nil
 	case needsTranslation(c):
@@ -128,7 +128,7 @@ func emptyResponseFailure(r *normalize.UsageReports) *provider.Failure {
 		return nil
 	}
 	f := normalize.MarkUncharged(normalize.InvalidResponse(), 0, r)
-	f.Message = "The provider's response is empty."
+	f.Message = f.Code.Errorf("The provider's response is empty.").Message
 	return f
 }
 

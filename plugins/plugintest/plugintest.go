@@ -3,7 +3,7 @@
 //
 // The suite checks the rules of package provider that apply to every adapter: no part of a request is
 // lost, the batching of events does not affect the result, usage is either correct or marked invalid,
-// secrets in a provider's errors do not reach the client, and no input causes a panic or a hang. The
+// a provider's words stay in the fields that the worker redacts, and no input causes a panic or a hang. The
 // adapter's author supplies recorded exchanges to check that it understands its provider.
 package plugintest
 
@@ -139,8 +139,8 @@ func testRequests(t *testing.T, a provider.Adapter) {
 // leakedCredential is a credential that the simulated provider quotes in its errors.
 const leakedCredential = "sk-proj-0123456789abcdef"
 
-// testProviderErrorResponses checks that every error status gives a failure that hides the provider's text and does
-// not blame the client's key or limits.
+// testProviderErrorResponses checks that every error status gives a failure that does not blame the client's key or
+// limits, and that has the provider's text only in the fields that the worker redacts.
 func testProviderErrorResponses(t *testing.T, a provider.Adapter) {
 	c := Sample(a.Info().Endpoints[0], false)
 	bodies := []string{
@@ -155,7 +155,7 @@ func testProviderErrorResponses(t *testing.T, a provider.Adapter) {
 			if err != nil || response.Err == nil {
 				t.Fatalf("%d %q: %+v, %v; want a failure", status, body, response, err)
 			}
-			all := fmt.Sprintf("%+v %s", *response.Err, response.Body)
+			all := fmt.Sprintf("%s %s %s", response.Err.Code, response.Err.Message, response.Body)
 			if strings.Contains(all, leakedCredential) || strings.Contains(all, "10.0.0.7") {
 				t.Errorf("%d: text of the provider came through: %s", status, all)
 			}

@@ -37,7 +37,7 @@ func (vectorAdapter) Request(_ context.Context, c *provider.Call) (*provider.Req
 
 func (vectorAdapter) Response(_ context.Context, c *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
 	if r.Status != 200 {
-		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body)}, nil
 	}
 	var body struct {
 		Vectors []json.RawMessage

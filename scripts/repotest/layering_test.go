@@ -153,6 +153,7 @@ var allowedImports = []struct {
 		". configs/manifest plugins/rawjson plugins/translate worker/control worker/internal/pii worker/internal/policy worker/internal/scan"},
 	{"worker/internal/idempotency", "both accounting and the request path import it",
 		". worker/control worker/internal/journal worker/receipt"},
+	{"worker/internal/redaction", "it searches text and is independent of the request path", "worker/control"},
 	{"worker/internal/routing", "it orders targets and is independent of the request path",
 		". configs/manifest plugins/rawjson worker/control worker/internal/scan"},
 	{"worker/internal/tokens", "it estimates counts and is independent of the request path", "plugins/rawjson worker/internal/scan"},

@@ -150,6 +150,7 @@ func FromFailure(f *provider.Failure) *Failure {
 	return &Failure{
 		Kind: uint32(f.Kind), Code: string(f.Code), Message: f.Message,
 		Retryable: f.Retryable, NotCharged: f.NotCharged, RetryAfterMs: f.RetryAfter, Param: f.Param,
+		ProviderMessage: f.ProviderMessage, ProviderCode: f.ProviderCode,
 	}
 }
 
@@ -162,6 +163,7 @@ func (w *Failure) Provider() *provider.Failure {
 	return &provider.Failure{
 		Kind: bulkhead.Kind(min(w.Kind, 255)), Code: bulkhead.Code(w.Code), Message: w.Message,
 		Retryable: w.Retryable, NotCharged: w.NotCharged, RetryAfter: w.RetryAfterMs, Param: w.Param,
+		ProviderMessage: w.ProviderMessage, ProviderCode: w.ProviderCode,
 	}
 }
 

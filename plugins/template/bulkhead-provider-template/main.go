@@ -78,7 +78,7 @@ func buildProviderMessages(r *translate.Request) ([]translate.Object, error) {
 // Response translates a complete response to the client's API.
 func (adapter) Response(_ context.Context, c *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
 	if r.Status != 200 {
-		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body)}, nil
 	}
 	return translate.BuildResponse(c, func(w *translate.Writer) error { return readResponse(r.Body, w) })
 }

@@ -21,8 +21,8 @@
 //     the route, the policies and the limits require.
 //   - When a key is revoked or expires, its running requests end with an error, and their usage is
 //     recorded.
-//   - An error has the format of the client's API, and its message comes from the gateway or the
-//     adapter, never from a provider.
+//   - An error has the format of the client's API, and contains a provider's message only if the request
+//     was at fault. That message is redacted, and apart from the client only the tenant's request log gets it.
 //
 // The gateway has already authenticated the sender. This package only checks that the key is still
 // valid.

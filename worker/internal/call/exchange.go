@@ -43,9 +43,12 @@ type upstreamExchange struct {
 	watchdog   *upstreamWatchdog
 
 	// These fields are set when the provider responds.
-	status  int
-	header  http.Header
-	handler responseHandler // nil until the first byte of the body has arrived
+	status int
+	header http.Header
+	// bearerToken is the token with which the request was authorized, if any. It may come from a token exchange, in
+	// which case the provider's configuration does not have it.
+	bearerToken string
+	handler     responseHandler // nil until the first byte of the body has arrived
 }
 
 // send sends the request to t once, with maxOutput as the limit on output tokens if it is positive. It returns nil
@@ -121,6 +124,9 @@ func (x *upstreamExchange) callRemoteProvider(ctx context.Context) error {
 	}
 	defer resp.Body.Close()
 	x.status, x.header = resp.StatusCode, resp.Header
+	if token, ok := strings.CutPrefix(resp.Request.Header.Get("Authorization"), "Bearer "); ok {
+		x.bearerToken = token
+	}
 
 	// The request body is still needed to interpret an error, or if it may be sent again.
 	mayResend := len(d.remainingTargets()) > 0 || len(t.provider.Credentials) > 1 || d.isOutputLimitedOnlyByGateway(t)
@@ -210,7 +216,9 @@ func (x *upstreamExchange) chooseHandler(first byte) error {
 	// A server-sent event starts with "data", "event", "id", "retry", or ":" for a comment.
 	startsEvent := strings.IndexByte("deir:", first) >= 0
 	if x.status != http.StatusOK || !startsEvent {
-		x.handler = newUnaryHandler(x)
+		unary := newUnaryHandler(x)
+		unary.isErrorText = !unary.isSuccess() && first != '{'
+		x.handler = unary
 		return nil
 	}
 	handler, err := newStreamHandler(x)

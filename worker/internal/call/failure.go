@@ -19,23 +19,25 @@ import (
 )
 
 var (
-	errLatencyExceeded     = bulkhead.NewError(bulkhead.CodeLatencyExceeded, "The response took longer than the route or a policy allows.")
-	errProviderTimeout     = bulkhead.NewError(bulkhead.CodeUpstreamTimeout, "The provider did not respond in time.")
-	errResponseInterrupted = bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's response was interrupted.")
-	errInvalidResponse     = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's response is not valid.")
-	errResponseTooLarge    = bulkhead.NewError(bulkhead.CodeResponseTooLarge, "The provider's response is too large.")
-	errEventTooLarge       = bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.")
+	errInvalidResponse = bulkhead.CodeUpstreamInvalidResponse.Err()
+	errEventTooLarge   = bulkhead.CodeEventTooLarge.Errorf("The provider sent a stream event of more than %d bytes.", sse.MaxEventBytes)
 
 	// errLimitReached ends a stream that has used up the tokens reserved for it, when the tenant's limits
 	// leave nothing more to reserve.
-	errLimitReached = bulkhead.NewError(bulkhead.CodeLimitReached, "The stream was terminated because a limit was reached.")
+	errLimitReached = bulkhead.CodeLimitReached.Err()
 )
+
+// errResponseTooLarge returns the error for a response that would have to be buffered beyond maxBytes.
+func errResponseTooLarge(maxBytes int) error {
+	return bulkhead.CodeResponseTooLarge.Errorf("The provider's response is larger than the limit of %d bytes.", maxBytes)
+}
 
 // attemptFailure describes an attempt that did not serve the request.
 type attemptFailure struct {
 	err             *bulkhead.Error
 	outcome         bulkhead.Outcome
 	upstreamStatus  int           // HTTP status of the provider's error response; 0 if there was none
+	providerError   string        // see receipt.Details.ProviderError
 	usage           *meteredUsage // nil if no usage is known
 	chargeUnknown   bool          // the provider may have charged an unknown amount
 	retryable       bool          // another target may succeed
@@ -56,16 +58,10 @@ func (f *attemptFailure) isProviderFault() bool {
 
 // result returns the accounting result of the failed attempt, without its usage.
 func (f *attemptFailure) result() accounting.Result {
-	return accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: f.err.Status(), Unknown: f.chargeUnknown}
+	return accounting.Result{
+		Outcome: f.outcome, Code: f.err.Code, Status: f.err.Status(), Unknown: f.chargeUnknown, ProviderError: f.providerError,
+	}
 }
-
-// providerError is an error that the provider reported in its response.
-type providerError struct {
-	failure *provider.Failure
-	status  int
-}
-
-func (e *providerError) Error() string { return "provider: " + string(e.failure.Code) }
 
 // failureBetweenAttempts returns the failure for an error that occurred while nothing was being
 // sent. A revoked key or a disconnected client takes precedence over err.
@@ -112,17 +108,17 @@ func (x *upstreamExchange) classifyError(ctx context.Context, err error) *attemp
 	case errors.Is(err, lease.ErrLost):
 		f.err = lease.ErrLost
 	case timedOut && x.watchdog.isPastDeadline():
-		f.err, f.outcome = errLatencyExceeded, bulkhead.TimedOut
+		f.err, f.outcome = x.latencyError(), bulkhead.TimedOut
 		f.retryable = true
 	case notSent:
-		f.err, f.retryable = unreachableError(err), true
+		f.err, f.retryable = x.unreachableError(err), true
 	case timedOut:
-		f.err, f.outcome = errProviderTimeout.WithCause(err), bulkhead.TimedOut
+		f.err, f.outcome = x.timeoutError().WithCause(err), bulkhead.TimedOut
 		f.retryable = true
 	case isReported:
 		x.classifyProviderError(f, reported)
 	default:
-		f.err = interruptionError(err)
+		f.err = x.interruptionError(err)
 		f.retryable = f.err.Code == bulkhead.CodeUpstreamInterrupted
 		if f.err.Code == bulkhead.CodeContentBlocked {
 			f.outcome = bulkhead.RefusedPolicy
@@ -133,7 +129,7 @@ func (x *upstreamExchange) classifyError(ctx context.Context, err error) *attemp
 
 // classifyProviderError fills in f for an error that the provider reported.
 func (x *upstreamExchange) classifyProviderError(f *attemptFailure, e *providerError) {
-	f.err = e.failure.ClientError().WithCause(fmt.Errorf("provider responded with status %d", e.status))
+	f.err, f.providerError = x.describeProviderError(e)
 	f.upstreamStatus = e.status
 	f.retryable = e.failure.Retryable && e.failure.NotCharged
 	if e.failure.Retryable {
@@ -144,40 +140,54 @@ func (x *upstreamExchange) classifyProviderError(f *attemptFailure, e *providerE
 	}
 
 	// The suffix also matches OpenAI's previous_response_not_found.
-	notFound := e.status == http.StatusNotFound || strings.HasSuffix(string(e.failure.Code), string(bulkhead.CodeResponseNotFound))
+	notFound := e.status == http.StatusNotFound || strings.HasSuffix(e.failure.ProviderCode, string(bulkhead.CodeResponseNotFound))
 	if stored := &x.req.storedResponseRef; stored.response != nil && notFound {
 		f.err = errResponseNotFound(stored.bodyFieldName)
 	}
 }
 
-// describeReachedLimit returns errLimitReached, extended by the name of the most utilized limit.
+// describeReachedLimit returns the error for errLimitReached, which names the most utilized limit.
 func (req *request) describeReachedLimit() *bulkhead.Error {
-	err := *errLimitReached
 	cfg := &req.caller.cfg
-	if limit := cfg.Accountant.LimitSummary(req.limitScope()).MostUtilized; limit.Kind != 0 {
-		err.Message += " The most utilized limit is " + limit.Describe(cfg.Tenant) + "."
+	limit := cfg.Accountant.LimitSummary(req.limitScope()).MostUtilized
+	if limit.Kind == 0 {
+		return errLimitReached
 	}
-	return &err
+	return bulkhead.CodeLimitReached.Errorf("The stream was terminated because a limit was reached. The most utilized is the %s.",
+		limit.Describe(cfg.Tenant, req.configView.Config.Prices.Currency))
+}
+
+// latencyError returns the client error for a response that has missed its deadline.
+func (x *upstreamExchange) latencyError() *bulkhead.Error {
+	limit := x.watchdog.deadline.Sub(x.req.arrival).Round(time.Millisecond)
+	return bulkhead.CodeLatencyExceeded.Errorf("Provider %q took longer than the %s that the route or a policy allows.",
+		x.target.spec.Provider, limit)
+}
+
+// timeoutError returns the client error for a provider that has been silent for too long.
+func (x *upstreamExchange) timeoutError() *bulkhead.Error {
+	timeout := idleTimeout(x.target.provider, x.req.body.summary.Stream)
+	return bulkhead.CodeUpstreamTimeout.Errorf("Provider %q sent no data for %s.", x.target.spec.Provider, timeout)
 }
 
 // unreachableError returns the client error for a request that did not reach the provider.
-func unreachableError(err error) *bulkhead.Error {
+func (x *upstreamExchange) unreachableError(err error) *bulkhead.Error {
 	if clientErr := clientErrorFromEgressBroker(err); clientErr != nil {
 		return clientErr
 	}
 	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
 		return clientErr
 	}
-	message := "The provider could not be reached: " + upstream.Reason(err) + "."
-	return bulkhead.NewError(bulkhead.CodeUpstreamUnreachable, message).WithCause(err)
+	name := x.target.spec.Provider
+	return bulkhead.CodeUpstreamUnreachable.Errorf("Provider %q could not be reached: %s.", name, upstream.Reason(err)).WithCause(err)
 }
 
 // interruptionError returns the client error for an error that occurred during the response.
-func interruptionError(err error) *bulkhead.Error {
+func (x *upstreamExchange) interruptionError(err error) *bulkhead.Error {
 	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
 		return clientErr
 	}
-	return errResponseInterrupted.WithCause(err)
+	return bulkhead.CodeUpstreamInterrupted.Errorf("The response of provider %q was interrupted.", x.target.spec.Provider).WithCause(err)
 }
 
 // clientErrorFromEgressBroker returns the client-facing error that the egress broker, which opens the worker's outbound

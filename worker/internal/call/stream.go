@@ -24,6 +24,9 @@ const (
 	maxCollectedEventBytes = 8 << 20
 )
 
+// errMissingFinalEvent means that the provider ended its stream before the response was complete.
+var errMissingFinalEvent = errors.New("the stream ended before its final event")
+
 // sseDataPrefix starts the payload of a server-sent event.
 var sseDataPrefix = []byte("data:")
 
@@ -232,7 +235,7 @@ func (h *streamHandler) deliver(events []byte) error {
 	stream := h.dispatcher.stream
 	if stream == nil {
 		if len(h.collectedEvents)+len(events) > maxCollectedEventBytes {
-			return errResponseTooLarge
+			return errResponseTooLarge(maxCollectedEventBytes)
 		}
 		h.collectedEvents = append(h.collectedEvents, events...)
 		return nil
@@ -329,7 +332,7 @@ func (h *streamHandler) drain(ctx context.Context, transferErr error) error {
 		return cmp.Or(transferErr, err)
 	}
 	if !h.responseComplete {
-		return cmp.Or(transferErr, error(errResponseInterrupted))
+		return cmp.Or(transferErr, errMissingFinalEvent)
 	}
 	return nil
 }

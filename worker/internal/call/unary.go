@@ -40,6 +40,7 @@ type unaryHandler struct {
 	// mediaType is the content type of raw media, and empty for JSON.
 	mediaType     string
 	eventSplitter *sse.Splitter          // set if the raw media is an event stream
+	isErrorText   bool                   // the response is an error that is not a JSON object, so it ends with the body
 	jsonScanner   convert.Document       // finds the end of a JSON response
 	base64Encoder *convert.Base64Encoder // set if embeddings must be converted to base64
 
@@ -77,9 +78,13 @@ func (h *unaryHandler) write(ctx context.Context, data []byte) error {
 	if h.base64Encoder != nil {
 		data = h.base64Encoder.Feed(data)
 	}
-	n, complete := h.jsonScanner.Feed(data)
-	data = data[:n]
-	h.sizeBytes += n
+	complete := false
+	if !h.isErrorText {
+		var n int
+		n, complete = h.jsonScanner.Feed(data)
+		data = data[:n]
+	}
+	h.sizeBytes += len(data)
 
 	if !h.isSuccess() && h.sizeBytes > maxErrorResponseBytes {
 		h.unsent = append(h.unsent, data[:maxErrorResponseBytes-len(h.unsent)]...)
@@ -90,7 +95,7 @@ func (h *unaryHandler) write(ctx context.Context, data []byte) error {
 			return h.passThrough(data)
 		}
 		if h.sizeBytes > maxBufferedResponseBytes {
-			return errResponseTooLarge
+			return errResponseTooLarge(maxBufferedResponseBytes)
 		}
 	}
 
@@ -168,9 +173,6 @@ func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
 	if transferErr != nil && h.isSuccess() { // for an error response, the status is enough
 		return transferErr
 	}
-	if blocked := failureIfWebFilterPage(x.status, x.header); blocked != nil {
-		return &providerError{blocked, x.status}
-	}
 
 	t := x.target
 	parsable := h.parsableBody()
@@ -181,6 +183,10 @@ func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
 	}
 	t.reportedTier = translated.Tier
 	if translated.Err != nil {
+		if blocked := failureIfWebFilterPage(x.status, x.header); blocked != nil {
+			blocked.ProviderMessage = translated.Err.ProviderMessage
+			return &providerError{blocked, x.status}
+		}
 		if translated.Usage != nil {
 			h.undeliveredResponseUsage = d.meterUsage(t, translated.Usage, translated.UsageInvalid, func() int64 { return 0 })
 		}
@@ -264,7 +270,7 @@ func failureIfWebFilterPage(status int, header http.Header) *provider.Failure {
 		return nil
 	}
 	f := provider.NewFailure(bulkhead.CodeUpstreamUnreachable)
-	f.Message = fmt.Sprintf("A proxy or web filter blocks the provider: the response was a web page with status %d.", status)
+	f.Message = "A proxy or web filter blocks the provider: the response was a web page. Ask an administrator to check the egress path."
 	f.Retryable, f.NotCharged = true, true
 	return f
 }
