@@ -52,7 +52,7 @@ func parseRequest(c *provider.Call) (*request, error) {
 	}
 	if req.options.Directives {
 		if req.text, err = req.options.applyPromptDirective(req.text); err != nil {
-			return nil, bulkhead.NewError(bulkhead.CodeInvalidRequest, "The echo directive is wrong: "+err.Error()+".")
+			return nil, bulkhead.NewError(bulkhead.CodeInvalidRequest, "The echo directive is not valid: "+err.Error()+".")
 		}
 	}
 	if req.options.Tool && len(t.Tools) > 0 && !called {

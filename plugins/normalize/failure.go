@@ -2,7 +2,7 @@ package normalize
 
 import (
 	"bytes"
-	"slices"
+	"cmp"
 	"strconv"
 	"strings"
 	"time"

@@ -1,17 +1,15 @@
 package normalize
 
 import (
-	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
-
-const sampleRequest = `{"model":"m","messages":[{"role":"user","content":"hi"}],"temperature":3,"tools":[{"function":{"name":"f"}}],"previous_response_id":"resp_0","max_tokens":99}`
 
 // recordedErrors holds error responses as real servers send them. The expected result gives the
 // status, code, field and, after "~", the retry delay, followed by the variable part of the message.
@@ -54,30 +52,32 @@ var recordedErrors = []struct {
 	{"LiteLLM", 400, `{"error":{"message":"Input length (265330) exceeds model's maximum context length (262144).","code":"400"}}`, "400 context_length_exceeded", "265330 tokens > 262144 maximum"},
 	{"Copilot", 400, `{"error":{"message":"prompt token count of 265330 exceeds the limit of 131072","code":"model_max_prompt_tokens_exceeded"}}`, "400 context_length_exceeded", "265330 tokens > 131072 maximum"},
 	{"Bedrock behind a gateway", 400, `{"message":"Input is too long for requested model."}`, "400 context_length_exceeded", "reduce the length of the messages"},
+	{"llama.cpp, during generation", 500, `{"error":{"code":500,"message":"Context size has been exceeded.","type":"server_error"}}`, "400 context_length_exceeded", "reduce the length"},
 	{"MiniMax", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"invalid params, context window exceeds limit (2013)"}}`, "400 context_length_exceeded", "reduce the length of the messages"},
 
-	// For an invalid request, the client's error must name the field, its limit and the value that was sent.
-	{"OpenAI", 400, `{"error":{"message":"max_tokens is too large: 100000. This model supports at most 16384 completion tokens, whereas you provided 100000.","type":"invalid_request_error","param":"max_tokens","code":"invalid_value"}}`, "400 invalid_value max_tokens", ": field max_tokens, limit 16384, given 100000."},
-	{"OpenAI", 400, `{"error":{"message":"Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.","type":"invalid_request_error","param":"max_tokens","code":"unsupported_parameter"}}`, "400 unsupported_parameter max_tokens", ": field max_tokens, better use max_completion_tokens."},
-	{"OpenAI", 400, `{"error":{"message":"Invalid 'temperature': decimal above maximum value. Expected a value <= 2, but got 3 instead.","type":"invalid_request_error","param":"temperature","code":"decimal_above_max_value"}}`, "400 decimal_above_max_value temperature", ": field temperature, limit 2, given 3."},
-	{"OpenAI", 400, `{"error":{"message":"Invalid 'tools[0].function.name': string too long. Expected a string with maximum length 64, but got a string with length 65 instead.","type":"invalid_request_error","param":"tools[0].function.name","code":"string_above_max_length"}}`, "400 string_above_max_length tools[0].function.name", ": field tools[0].function.name, limit 64, given 65."},
-	{"Mistral", 422, `{"object":"error","message":{"detail":[{"type":"less_than_equal","loc":["body","temperature"],"msg":"Input should be less than or equal to 1.5","input":3,"ctx":{"le":1.5}}]},"type":"invalid_request_error","param":null,"code":null}`, "400 upstream_invalid_request temperature", ": field temperature, limit 1.5."},
-	{"vLLM", 400, `{"error":{"message":"[{'type': 'missing', 'loc': ('body', 'messages'), 'msg': 'Field required', 'input': {'model': 'm'}}]","type":"Bad Request","param":null,"code":400}}`, "400 upstream_invalid_request messages", ": field messages."},
-	{"Anthropic behind a gateway", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"max_tokens: 100000 > 64000, which is the maximum allowed number of output tokens for m"}}`, "400 upstream_invalid_request max_tokens", ": field max_tokens, limit 64000, given 100000."},
-	{"Anthropic behind a gateway", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"messages.0.content.1.image.source.base64: image exceeds 5 MB maximum: 6291456 bytes > 5242880 bytes"}}`, "400 upstream_invalid_request", ": limit 5242880, given 6291456."},
+	// For an invalid request, the client's error must name the field.
+	{"OpenAI", 400, `{"error":{"message":"max_tokens is too large: 100000. This model supports at most 16384 completion tokens, whereas you provided 100000.","type":"invalid_request_error","param":"max_tokens","code":"invalid_value"}}`, "400 upstream_invalid_request max_tokens", ""},
+	{"OpenAI", 400, `{"error":{"message":"Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.","type":"invalid_request_error","param":"max_tokens","code":"unsupported_parameter"}}`, "400 upstream_invalid_request max_tokens", ""},
+	{"OpenAI", 400, `{"error":{"message":"Invalid 'temperature': decimal above maximum value. Expected a value <= 2, but got 3 instead.","type":"invalid_request_error","param":"temperature","code":"decimal_above_max_value"}}`, "400 upstream_invalid_request temperature", ""},
+	{"OpenAI", 400, `{"error":{"message":"Invalid 'tools[0].function.name': string too long. Expected a string with maximum length 64, but got a string with length 65 instead.","type":"invalid_request_error","param":"tools[0].function.name","code":"string_above_max_length"}}`, "400 upstream_invalid_request tools[0].function.name", ""},
+	{"Mistral", 422, `{"object":"error","message":{"detail":[{"type":"less_than_equal","loc":["body","temperature"],"msg":"Input should be less than or equal to 1.5","input":3,"ctx":{"le":1.5}}]},"type":"invalid_request_error","param":null,"code":null}`, "400 upstream_invalid_request temperature", ""},
+	{"vLLM", 400, `{"error":{"message":"[{'type': 'missing', 'loc': ('body', 'messages'), 'msg': 'Field required', 'input': {'model': 'm'}}]","type":"Bad Request","param":null,"code":400}}`, "400 upstream_invalid_request messages", ""},
+	{"Anthropic behind a gateway", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"max_tokens: 100000 > 64000, which is the maximum allowed number of output tokens for m"}}`, "400 upstream_invalid_request max_tokens", ""},
+	{"Anthropic behind a gateway", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"messages.0.content.1.image.source.base64: image exceeds 5 MB maximum: 6291456 bytes > 5242880 bytes"}}`, "400 upstream_invalid_request messages.0.content.1.image.source.base64", ""},
 	{"Anthropic: what Claude Code looks for", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"tools.0.custom.function: Extra inputs are not permitted"},"request_id":"req_x"}`, "400 upstream_invalid_request tools.0.custom.function", "tools.0.custom.function: Extra inputs are not permitted."},
 	{"Anthropic", 400, "{\"type\":\"error\",\"error\":{\"type\":\"invalid_request_error\",\"message\":\"messages.0.content: Invalid `signature` in `thinking` block\"}}", "400 upstream_invalid_request messages.0.content", "Invalid `signature` in `thinking` block"},
 	{"Anthropic: what Claude Code looks for", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"messages: Unexpected role \"system\". The Messages API accepts a top-level ` + "`system`" + ` parameter, not \"system\" as an input message role."}}`, "400 upstream_invalid_request", `not "system" as an input message role.`},
 	{"Anthropic", 400, "{\"type\":\"error\",\"error\":{\"type\":\"invalid_request_error\",\"message\":\"Unexpected value(s) `effort-2025-11-24`, `context-1m-2025-08-07` for the `anthropic-beta` header. Please consult our documentation at docs.anthropic.com or try again without the header.\"}}", "400 upstream_invalid_request", "`effort-2025-11-24`, `context-1m-2025-08-07` for the `anthropic-beta` header."},
-	{"DeepSeek", 400, `{"error":{"message":"Invalid max_tokens value, the valid range of max_tokens is [1, 8192]","type":"invalid_request_error","param":null,"code":"invalid_request_error"}}`, "400 upstream_invalid_request max_tokens", ": field max_tokens, limit 8192."},
+	{"DeepSeek", 400, `{"error":{"message":"Invalid max_tokens value, the valid range of max_tokens is [1, 8192]","type":"invalid_request_error","param":null,"code":"invalid_request_error"}}`, "400 upstream_invalid_request max_tokens", ""},
+	{"Gemini", 400, `{"error":{"code":400,"message":"Unknown name","details":[{"fieldViolations":[{"field":"tools[0]"}]}]}}`, "400 upstream_invalid_request tools[0]", "Unknown name"},
 	{"Azure", 400, `{"error":{"message":"The response was filtered due to the prompt triggering Azure OpenAI's content management policy.","type":null,"param":"prompt","code":"content_filter","status":400,"innererror":{"code":"ResponsibleAIPolicyViolation","content_filter_result":{"hate":{"filtered":true,"severity":"high"}}}}}`, "400 content_filter prompt", "content filter"},
-	{"TEI", 413, `{"error":"batch size 64 > maximum allowed batch size 32","error_type":"Validation"}`, "413 upstream_too_large", ": limit 32, given 64."},
+	{"TEI", 413, `{"error":"batch size 64 > maximum allowed batch size 32","error_type":"Validation"}`, "413 upstream_too_large", "batch size 64"},
 	{"nginx", 413, "<html><head><title>413 Request Entity Too Large</title></head></html>", "413 upstream_too_large", "as too large."},
-	{"Groq: never fits", 413, `{"error":{"message":"Request too large for model x in organization org_01jy service tier on_demand on tokens per minute (TPM): Limit 6000, Requested 15041, please reduce your message size and try again.","type":"tokens","code":"rate_limit_exceeded"}}`, "413 upstream_too_large", ": limit 6000, given 15041."},
+	{"Groq: never fits", 413, `{"error":{"message":"Request too large for model x in organization org_01jy service tier on_demand on tokens per minute (TPM): Limit 6000, Requested 15041, please reduce your message size and try again.","type":"tokens","code":"rate_limit_exceeded"}}`, "413 upstream_too_large", "size of 15041, and the provider's limit is 6000"},
 	{"any", 415, ``, "415 upstream_unsupported_media", "type of file"},
 	{"OpenAI", 409, `{"error":{"message":"Another process is currently operating on this conversation. Please retry in a few seconds.","type":"invalid_request_error","param":null,"code":"conversation_locked"}}`, "409 upstream_conflict ~5s", "busy"},
-	{"OpenAI: the client's own reference", 404, `{"error":{"message":"Previous response with id 'resp_0' not found.","type":"invalid_request_error","param":"previous_response_id","code":null}}`, "404 upstream_reference_unknown previous_response_id", "previous_response_id"},
-	{"vLLM: the client's own reference", 404, `{"error":{"message":"Response with id 'resp_0' not found.","type":"NotFoundError","param":"response_id","code":404}}`, "404 upstream_reference_unknown", "an object that the request refers to"},
+	{"OpenAI: the client's own reference", 404, `{"error":{"message":"Previous response with id 'resp_0' not found.","type":"invalid_request_error","param":"previous_response_id","code":null}}`, "404 upstream_reference_unknown previous_response_id", "Previous response"},
+	{"vLLM: the client's own reference", 404, `{"error":{"message":"Response with id 'resp_0' not found.","type":"NotFoundError","param":"response_id","code":404}}`, "404 upstream_reference_unknown response_id", "an object that the request refers to"},
 
 	// Problems with the provider account are not the client's fault and are not temporary.
 	{"OpenAI: the route's model", 404, `{"error":{"message":"The model x does not exist or you do not have access to it.","type":"invalid_request_error","param":null,"code":"model_not_found"}}`, "503 upstream_not_found !", "route"},
@@ -117,7 +117,7 @@ func TestRealProviderErrorsMapToExpectedGatewayErrors(t *testing.T) {
 		} else if e.RetryAfter > 0 {
 			got += " ~" + e.RetryAfter.String()
 		}
-		if got != r.want || !strings.Contains(e.Message, r.says) {
+		if got != r.want || !strings.Contains(e.Message+" "+f.ProviderMessage, r.says) {
 			t.Errorf("%s: %s %q\nwant %s with %q", r.server, got, e.Message, r.want, r.says)
 		}
 		if f.Retryable != (e.Status() >= 500 || e.Status() == 429) || !f.NotCharged {
@@ -141,65 +141,58 @@ func TestEveryErrorPatternMatchesAtLeastOneRealProviderError(t *testing.T) {
 	}
 }
 
-// The test inserts a secret into every string of every recorded error.
-func TestProviderErrorTextNeverReachesClient(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	for _, r := range recordedErrors {
-		var form any
-		if json.Unmarshal([]byte(r.body), &form) != nil {
-			continue
-		}
-		for range 20 {
-			var secrets []string
-			body, _ := json.Marshal(mapStrings(form, func(s string) string {
-				secret := make([]byte, 12)
-				for i := range secret {
-					secret[i] = "abcdefghijklmnopqrstuvwxyz"[random.IntN(26)]
-				}
-				secrets = append(secrets, string(secret))
-				return [...]string{"", s + " ", s, s + "."}[random.IntN(4)] + string(secret) + [...]string{"", " " + s}[random.IntN(2)]
-			}))
-			e := ParseFailure(r.status, body).ClientError()
-			seen := string(e.Body(bulkhead.OpenAI, "")) + string(e.Body(bulkhead.Anthropic, ""))
-			for _, s := range secrets {
-				if strings.Contains(seen, s) {
-					t.Fatalf("%s shows %q of %s", seen, s, body)
-				}
-			}
-		}
-	}
-}
-
-// mapStrings returns v with change applied to every string in it.
-func mapStrings(v any, change func(string) string) any {
-	switch v := v.(type) {
-	case string:
-		return change(v)
-	case []any:
-		out := make([]any, len(v))
-		for i := range v {
-			out[i] = mapStrings(v[i], change)
-		}
-		return out
-	case map[string]any:
-		out := map[string]any{}
-		for k := range v {
-			out[k] = mapStrings(v[k], change)
-		}
-		return out
-	}
-	return v
-}
-
-func TestClientErrorMentionsAFieldOnlyIfTheRequestContainsIt(t *testing.T) {
-	for field, want := range map[string]bool{
-		"messages": true, "tools[0].function.name": true, "messages.0.content": true, "max_completion_tokens": true, "temperature": true,
-		"top_k": false, "sk-abc": false, "tools[0].secret": false, "messages[12345]": false, strings.Repeat("model.", 11): false,
+func TestMessageCodeAndParameterAreExtractedFromEveryKindOfBody(t *testing.T) {
+	for _, tc := range []struct{ server, body, message, code, param string }{
+		{"OpenAI", `{"error":{"message":"Bad.","code":"invalid_value","param":"tools[0]"}}`, "Bad.", "invalid_value", "tools[0]"},
+		{"Anthropic", `{"type":"error","error":{"type":"invalid_request_error","message":"top_k: Bad"}}`, "top_k: Bad", "", "top_k"},
+		{"Gemini", `[{"error":{"code":400,"message":"Bad.","status":"INVALID_ARGUMENT"}}]`, "Bad.", "INVALID_ARGUMENT", ""},
+		{"Bedrock", `{"Message":"Bad."}`, "Bad.", "", ""},
+		{"Ollama", `{"error":"Bad."}`, "Bad.", "", ""},
+		{"Z.ai", `{"error":{"code":1214,"message":"Bad."}}`, "Bad.", "1214", ""},
+		{"OpenRouter", `{"error":{"message":"Failed","metadata":{"raw":"{\"error\":{\"message\":\"Bad.\"}}"}}}`, "Failed; Bad.", "", ""},
+		{
+			"FastAPI", `{"detail":[{"loc":["body","tools",0,"type"],"msg":"Bad","input":"prompt"},{"loc":["body","n"],"msg":"Worse"}]}`,
+			"tools[0].type: Bad; n: Worse", "", "tools[0].type",
+		},
+		{"FastAPI, truncated", `{"detail":[{"loc":["body"],"msg":"Bad","input":{"messages":"a long pro`, "Bad", "", ""},
+		{"an event", "data: {\"error\":{\"message\":\"Bad.\"}}\n\ndata: [DONE]\n\n", "Bad.", "", ""},
+		{"HTML", "<!DOCTYPE html><style>p{}</style><h1>Too &lt;large&gt;</h1>\n<script>x()</script><p>nginx", "Too <large> nginx", "", ""},
+		{"text", "[400] Bad \xff", "[400] Bad \uFFFD", "", ""},
+		{"binary", "\x1f\x8b\x00", "", "", ""},
+		{"long", strings.Repeat("é", 2040) + " " + strings.Repeat("x", 99), strings.Repeat("é", 2040), "", ""},
 	} {
-		if fieldOccursIn(field, []byte(sampleRequest)) != want {
-			t.Errorf("%q: %v", field, !want)
+		f := ParseFailure(400, []byte(tc.body))
+		if f.ProviderMessage != tc.message || f.ProviderCode != tc.code || f.Param != tc.param {
+			t.Errorf("%s: got message %q, code %q, parameter %q", tc.server, f.ProviderMessage, f.ProviderCode, f.Param)
 		}
 	}
+}
+
+func TestInvalidRequestInStreamIsNotTakenForServerError(t *testing.T) {
+	for errorObject, want := range map[string]bulkhead.Code{
+		`{"type":"invalid_request_error","message":"x"}`:            bulkhead.CodeUpstreamInvalidRequest,
+		`{"code":"invalid_prompt","message":"x"}`:                   bulkhead.CodeUpstreamInvalidRequest,
+		`{"type":"invalid_request_error","code":"invalid_api_key"}`: bulkhead.CodeUpstreamAuthFailed,
+		`{"type":"api_error","message":"x"}`:                        bulkhead.CodeUpstreamError,
+	} {
+		if got := ParseInlineFailure([]byte(errorObject)).Code; got != want {
+			t.Errorf("%s: got %s, want %s", errorObject, got, want)
+		}
+	}
+}
+
+// Plugins send a failure as a protobuf message, whose strings must be valid UTF-8.
+func FuzzProviderTextIsBoundedUTF8(f *testing.F) {
+	for _, r := range recordedErrors {
+		f.Add([]byte(r.body))
+	}
+	f.Fuzz(func(t *testing.T, body []byte) {
+		failure := ParseFailure(400, body)
+		isUTF8 := utf8.ValidString(failure.ProviderMessage + " " + failure.ProviderCode + " " + failure.Param)
+		if !isUTF8 || len(failure.ProviderMessage) > provider.MaxProviderMessageBytes || !failure.Code.IsDefined() {
+			t.Errorf("got %+v", failure)
+		}
+	})
 }
 
 func TestRetryDelayFormatsAreParsed(t *testing.T) {

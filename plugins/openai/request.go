@@ -120,7 +120,7 @@ func passthroughRequest(c *provider.Call) (*provider.Request, error) {
 
 	f, err := locateFields(c.Body)
 	if err != nil {
-		return nil, bulkhead.NewError(bulkhead.CodeInvalidJSON, "The request body is not a JSON object.").WithCause(err)
+		return nil, bulkhead.CodeInvalidJSON.Err().WithCause(err)
 	}
 	header, err := upstreamHeader(c)
 	if err != nil {
@@ -250,7 +250,7 @@ func upstreamHeader(c *provider.Call) (map[string]string, error) {
 
 // invalidFieldError returns the error for a request field whose value is not of the type want.
 func invalidFieldError(name, want string) error {
-	return bulkhead.NewError(bulkhead.CodeInvalidType, "The field "+name+" must be "+want+".").WithParam(name)
+	return bulkhead.NewError(bulkhead.CodeInvalidType, fmt.Sprintf("Field %q must be %s.", name, want)).WithParam(name)
 }
 
 // countChoices returns the number of choices that the request asks for, which is n for each prompt.

@@ -23,7 +23,8 @@ type FormPart struct {
 // formPartNamePattern matches everything in a part's header that some parser could read as its name.
 var formPartNamePattern = regexp.MustCompile(`(?i)[;\s]name\s*([*=]"?[\w.\[\]-]+"?)`)
 
-var errInvalidForm = bulkhead.NewError(bulkhead.CodeInvalidRequest, "The request body is not a valid multipart form.")
+var errInvalidForm = bulkhead.NewError(bulkhead.CodeInvalidRequest,
+	"The request body is not a valid multipart form. Send multipart/form-data with a boundary in Content-Type.")
 
 const (
 	crlf      = "\r\n"

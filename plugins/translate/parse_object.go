@@ -20,10 +20,10 @@ type parser struct {
 }
 
 // rejectField records that field is invalid, unless there is an earlier error. want completes the
-// sentence "The field ... must be".
+// sentence "Field ... must be".
 func (p *parser) rejectField(field, want string) {
 	if p.err == nil {
-		message := fmt.Sprintf("The field %.200s must be %.200s.", field, want)
+		message := fmt.Sprintf("Field %.200q must be %.200s.", field, want)
 		p.err = bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam(field)
 	}
 }
@@ -31,8 +31,7 @@ func (p *parser) rejectField(field, want string) {
 // UnsupportedField returns the error for a field of the client's request that the provider does
 // not support.
 func UnsupportedField(field string) *bulkhead.Error {
-	message := fmt.Sprintf("The provider of this model does not support the field %.200s.", field)
-	return bulkhead.NewError(bulkhead.CodeUnsupportedParameter, message).WithParam(field)
+	return bulkhead.CodeUnsupportedParameter.Errorf("The model's provider does not support the field %.200q.", field).WithParam(field)
 }
 
 // jsonObject is a JSON object of the client's request that is being parsed. Its unread fields are kept in

@@ -35,8 +35,8 @@ type UpstreamCall struct {
 	Disconnected              bool  // the caller disconnected before the response was complete
 }
 
-// UpstreamErrorText is the message in the Upstream's error responses. It resembles a leaked
-// credential, so that tests can check that it does not reach clients.
+// UpstreamErrorText is the message in the Upstream's error responses. Its second word resembles a
+// leaked credential, so that tests can check that it is redacted.
 const UpstreamErrorText = "upstream-secret-words sk-upstream-leak"
 
 // StartUpstream starts an Upstream on a loopback port.

@@ -97,11 +97,23 @@ func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 		}
 	}
 	secrets := map[string]string{
-		"client key": key.Key, "revoked key": revoked.Key, "credential": credential, "prompt": prompt, "upstream error": "upstream-secret-words",
+		"client key": key.Key, "revoked key": revoked.Key, "credential": credential, "prompt": prompt, "key in an error": "sk-upstream-leak",
 	}
+	const upstreamError = "upstream-secret-words"
 	for place, content := range places {
-		checkNoSecrets(t, place, content(), secrets)
+		text := content()
+		checkNoSecrets(t, place, text, secrets)
+		if isTenantLog := place == "command line"; bytes.Contains(text, []byte(upstreamError)) != isTenantLog {
+			t.Errorf("%s: want the provider's message in the tenant's request log, and nowhere else", place)
+		}
 	}
+	for _, model := range []string{"model", "plugged"} {
+		rejection := n.post(key.Key, "chat/completions", chatBodyFor(model, prompt+"[[up status=422]]"))
+		if !strings.Contains(rejection.Body, upstreamError+" [redacted]") {
+			t.Errorf("%s: got %s, want the provider's redacted message", model, rejection.Body)
+		}
+	}
+	secrets["upstream error"] = upstreamError
 	n.stop() // This flushes everything to disk.
 	secrets["admin token"] = n.Token
 	requireNoError(t, filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {

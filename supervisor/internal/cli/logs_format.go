@@ -59,8 +59,12 @@ func describeAttempts(line *wire.LogLine) []string {
 	last.LatencyMS = line.LatencyMS - last.StartMS
 	var out []string
 	for _, t := range append(slices.Clip(line.FailedAttempts), last) {
-		out = append(out, fmt.Sprintf("%s/%s %s, started after %d ms, took %d ms", t.Provider,
-			t.UpstreamModel, cmp.Or(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS))
+		text := fmt.Sprintf("%s/%s %s, started after %d ms, took %d ms", t.Provider,
+			t.UpstreamModel, cmp.Or(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS)
+		if t.ProviderError != "" {
+			text += ": " + t.ProviderError
+		}
+		out = append(out, text)
 	}
 	return out
 }

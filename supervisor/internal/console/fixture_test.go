@@ -272,7 +272,7 @@ func (f *fixture) recordRequests(receipts ...receipt.Receipt) {
 		ContentSeq: 1,
 		Prompt:     "a confidential prompt",
 		FailedAttempts: []receipt.FailedAttempt{
-			{Provider: "onprem", UpstreamModel: "llama-8b", Code: "upstream_error", StartMS: 24, LatencyMS: 130},
+			{Provider: "onprem", UpstreamModel: "llama-8b", Code: "upstream_error", ProviderError: "500 <out of memory>", StartMS: 24, LatencyMS: 130},
 		},
 	}
 	f.mu.Lock()

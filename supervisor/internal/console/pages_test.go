@@ -128,7 +128,7 @@ func TestViewingPromptsRequiresAnAccessGrantAndIsAudited(t *testing.T) {
 	b.expect(403, b.newGetRequest(page+"&reason=ticket-7"), "!confidential")
 
 	owner.expect(303, owner.newPostRequest("create-grant", "to", "admin@bank.example", "seconds", 3600, "reason", "help"))
-	b.expect(200, b.newGetRequest(page+"&reason=ticket-8"), "confidential", "Failed attempt", "Stream")
+	b.expect(200, b.newGetRequest(page+"&reason=ticket-8"), "confidential", "Failed attempt", "Stream", "500 &lt;out of memory&gt;")
 	crossSite := b.newGetRequest(page + "&reason=forged")
 	crossSite.Header.Set("Sec-Fetch-Site", "cross-site")
 	b.expect(200, crossSite, "!confidential")

@@ -2,6 +2,7 @@ package launchcheck
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -78,10 +79,14 @@ func (g *Gateway) ChatCompletion(ctx context.Context, key string, body []byte, t
 		Error struct {
 			Code    bulkhead.Code `json:"code"`
 			Message string        `json:"message"`
+			Details struct {
+				Code bulkhead.Code `json:"error_code"` // set if the field "code" is the provider's
+			} `json:"details"`
 		} `json:"error"`
 	}
 	if resp.StatusCode != http.StatusOK && json.Unmarshal(raw, &errorBody) == nil {
-		result.Code, result.Message = errorBody.Error.Code, errorBody.Error.Message
+		result.Code = cmp.Or(errorBody.Error.Details.Code, errorBody.Error.Code)
+		result.Message = errorBody.Error.Message
 	}
 	return result, nil
 }

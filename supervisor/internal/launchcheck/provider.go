@@ -51,7 +51,6 @@ var providerProbes = []providerProbe{
 
 // errorAdvice suggests a fix for each error that a misconfigured provider typically causes.
 var errorAdvice = map[bulkhead.Code]string{
-	bulkhead.CodeModelUnpriced:           " Add a price with bulkhead prices set.",
 	bulkhead.CodeUpstreamUnreachable:     " Check base_url. A private address needs allow_private: true; each node must trust the CA.",
 	bulkhead.CodeUpstreamAuthFailed:      " Check the credential; bulkhead apply reads it again.",
 	bulkhead.CodeUpstreamNotFound:        " Check the model name and base_url, which usually ends in /v1.",
@@ -59,7 +58,6 @@ var errorAdvice = map[bulkhead.Code]string{
 	bulkhead.CodeUpstreamInterrupted:     " Check whether base_url needs http or https.",
 	bulkhead.CodeUpstreamTimeout:         " Check that the model is loaded, or increase the provider's timeout.",
 	bulkhead.CodeUpstreamQuotaExhausted:  " Add credit to the account, or use another credential.",
-	bulkhead.CodeUpstreamInvalidRequest:  " See the provider's own log for the reason.",
 }
 
 // CheckProvider sends test requests to the named provider on behalf of tenant, which pays for them. It
@@ -145,7 +143,7 @@ func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.
 		case err != nil:
 			return err
 		case resp.Status != http.StatusOK:
-			advice := cmp.Or(probe.adviceIfRejected, errorAdvice[resp.Code])
+			advice := c.loggedProviderError(ctx, tr, resp) + cmp.Or(probe.adviceIfRejected, errorAdvice[resp.Code])
 			c.addFinding(team, "", probe.name, Failed, fmt.Sprintf("%s: %s%s", target.Model, resp, advice))
 			if probe.extraRequestJSONFields == "" {
 				return nil // If a basic request fails, the other probes cannot succeed.

@@ -11,8 +11,10 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
@@ -94,24 +96,52 @@ func (c *Checker) checkLogRecord(ctx context.Context, tr *environmentTestRun) {
 	c.checkCostAttributionTagsLogged(tr, &line)
 }
 
+// readLog returns the lines of a test request in the tenant's request log.
+func (c *Checker) readLog(ctx context.Context, tr *environmentTestRun, id bulkhead.RequestID) ([]wire.LogLine, error) {
+	var lines []wire.LogLine
+	query := wire.LogsQuery{Tenant: string(tr.team.Tenant), Request: string(id), Env: tr.name}
+	err := c.cfg.Admin.Logs(ctx, query, func(r io.Reader) error {
+		lines = nil
+		for in := json.NewDecoder(r); in.More(); {
+			var line wire.LogLine
+			if err := in.Decode(&line); err != nil {
+				return fmt.Errorf("read log: %w", err)
+			}
+			lines = append(lines, line)
+		}
+		return nil
+	})
+	return lines, err
+}
+
+// loggedProviderError returns a sentence with the provider's message for a failed test request, if the response says that
+// only the request log has it. It returns "" if the caller may not read that log.
+func (c *Checker) loggedProviderError(ctx context.Context, tr *environmentTestRun, resp Response) string {
+	if !strings.Contains(resp.Message, "--request "+string(resp.RequestID)) {
+		return ""
+	}
+	var message string
+	err := pollUntilRecorded(ctx, func() error {
+		lines, err := c.readLog(ctx, tr, resp.RequestID)
+		if err != nil || len(lines) == 0 {
+			return cmp.Or(err, errRequestNotYetRecorded)
+		}
+		message = lines[0].ProviderError
+		return nil
+	})
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf(" The provider responded: %q.", message)
+}
+
 // fetchLogLines returns the log lines of the successful test request. If the caller may not read the tenant's log,
 // it falls back to the platform's request metadata, which has no keys or tags.
 func (c *Checker) fetchLogLines(ctx context.Context, tr *environmentTestRun) ([]wire.LogLine, error) {
 	var lines []wire.LogLine
 	var logErr error
 	if !c.isLogAccessDenied {
-		q := wire.LogsQuery{Tenant: string(tr.team.Tenant), Request: string(tr.servedResponse.RequestID), Env: tr.name}
-		logErr = c.cfg.Admin.Logs(ctx, q, func(r io.Reader) error {
-			lines = nil
-			for in := json.NewDecoder(r); in.More(); {
-				var line wire.LogLine
-				if err := in.Decode(&line); err != nil {
-					return fmt.Errorf("read log: %w", err)
-				}
-				lines = append(lines, line)
-			}
-			return nil
-		})
+		lines, logErr = c.readLog(ctx, tr, tr.servedResponse.RequestID)
 		if p, ok := errors.AsType[*client.Problem](logErr); !ok || p.Status != http.StatusForbidden {
 			return lines, logErr
 		}

@@ -48,18 +48,11 @@ import (
 )
 
 // ErrJournalUnavailable is the error for clients while the journal cannot accept records.
-var ErrJournalUnavailable = &bulkhead.Error{
-	Kind: bulkhead.Unavailable, Code: bulkhead.CodeLogUnavailable,
-	Message:    "The tenant's journal cannot accept records now, so no request is served. Try again later.",
-	RetryAfter: 5 * time.Second,
-}
+var ErrJournalUnavailable = bulkhead.CodeLogUnavailable.Err().WithRetryAfter(5 * time.Second)
 
 // ErrReplicationTimeout is the error for clients if a quorum of replicas has not acknowledged a record
 // in time. The record stays in the journal, and its usage counts.
-var ErrReplicationTimeout = &bulkhead.Error{
-	Kind: bulkhead.Unavailable, Code: bulkhead.CodeCommitUnavailable,
-	Message: "The record of this request could not be confirmed in time. Its usage has been recorded.", RetryAfter: 5 * time.Second,
-}
+var ErrReplicationTimeout = bulkhead.CodeCommitUnavailable.Err().WithRetryAfter(5 * time.Second)
 
 // ClientError converts an error of Settle to the error for the client: ErrReplicationTimeout if the replicas did
 // not acknowledge the receipt in time, and otherwise ErrJournalUnavailable. It wraps err.

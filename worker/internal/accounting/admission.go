@@ -92,6 +92,7 @@ func (a *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func()
 
 	adm := &Admission{accountant: a}
 	var wait limits.Wait // the most recent reason for waiting
+	var currency string
 	err := a.queue.Enter(ctx, ticket, func() queue.Decision {
 		p := plan()
 		verdict := a.limiter.Reserve(p.Limits)
@@ -99,7 +100,7 @@ func (a *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func()
 		case verdict.Refusal != nil:
 			return queue.Decision{Outcome: queue.Refuse, Err: verdict.Refusal}
 		case verdict.Reservation == nil:
-			wait = verdict.Wait
+			wait, currency = verdict.Wait, p.Attempt.Currency
 			return queue.Decision{
 				Outcome: queue.Wait, Resource: queueResource(wait.Bucket), BlocksAll: wait.BlocksAll, After: wait.After,
 			}
@@ -110,14 +111,14 @@ func (a *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func()
 		return queue.Decision{Outcome: queue.Admit}
 	})
 	if err != nil {
-		return nil, a.annotateQueueError(wait, err)
+		return nil, a.annotateQueueError(wait, currency, err)
 	}
 	return adm, adm.waitUntilAttemptRecordDurable(ctx)
 }
 
 // annotateQueueError adds the limit that the request was waiting for to a queue_timeout or queue_full
 // error. It returns other errors unchanged.
-func (a *Accountant) annotateQueueError(w limits.Wait, err error) error {
+func (a *Accountant) annotateQueueError(w limits.Wait, currency string, err error) error {
 	var queueErr *bulkhead.Error
 	if w.Kind == 0 || !errors.As(err, &queueErr) {
 		return err
@@ -126,8 +127,8 @@ func (a *Accountant) annotateQueueError(w limits.Wait, err error) error {
 		return err
 	}
 	annotated := *queueErr
-	annotated.Limit = w.Describe(a.cfg.Tenant)
-	annotated.Message += " Other running requests have reserved the remaining " + annotated.Limit + "."
+	annotated.Limit = w.HeaderValue(a.cfg.Tenant, 0, 0)
+	annotated.Message += " Running requests have reserved the " + w.Describe(a.cfg.Tenant, currency) + "."
 	return &annotated
 }
 

@@ -15,8 +15,7 @@ import (
 
 // errMayHaveExecuted is the error for a request that the gateway resends although the provider may have
 // received it the first time.
-var errMayHaveExecuted = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown,
-	"The connection was lost while the request was running; it may have been carried out.")
+var errMayHaveExecuted = bulkhead.CodeUpstreamOutcomeUnknown.Err()
 
 // ErrRunning is the error for a request that the gateway resends while the original is still running.
 // IsSettled is true for it, because the original request writes the receipt.
@@ -26,7 +25,7 @@ var ErrRunning error = &alreadySettledError{errMayHaveExecuted}
 // cannot send again. The request never reached a provider.
 var ErrNotExecuted = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerUnavailable, RetryAfter: time.Second,
-	Message: "The tenant's worker was restarted. The request was not carried out; send it again.",
+	Message: "The tenant's worker was restarted. The request was not executed; send it again.",
 }
 
 // recentRequests indexes the requests that have recent journal records. It is needed only after a

@@ -29,8 +29,8 @@ func (a *Accountant) RecordScore(ctx context.Context, project, env string, id bu
 	case err != nil:
 		return ErrJournalUnavailable.WithCause(err)
 	case r.Request == "":
-		return bulkhead.NewError(bulkhead.CodeReceiptNotFound,
-			"No finished request with this ID was found in the API key's project and environment.").WithParam("request_id")
+		return bulkhead.CodeReceiptNotFound.Errorf("No finished request %q was found in project %q, environment %q.", id, project, env).
+			WithParam("request_id")
 	case r.Score != nil && *r.Score == score:
 		return nil
 	case r.ScoreCount >= maxFeedbackScoresPerRequest:

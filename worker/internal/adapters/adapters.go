@@ -147,7 +147,7 @@ func clientError(err error) error {
 	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
 		return clientErr
 	}
-	return bulkhead.NewError(bulkhead.CodeAdapterFailed, "The provider's adapter failed.").WithCause(err)
+	return bulkhead.CodeAdapterFailed.Err().WithCause(err)
 }
 
 // startPlugin starts the plugin of p. The returned adapter relaunches the process if it dies.

@@ -44,7 +44,7 @@ func (req *request) sendModerationCheck(p *control.Policy, checker *control.Prov
 	// The original error may say that a usage receipt was already written for the check. The copy drops that
 	// information, because the check's receipt must not be mistaken for a receipt of req.
 	refusal := *bulkhead.AsError(err)
-	refusal.Message += " This concerns the external check of the policy " + p.ID() + ", which runs before the request."
+	refusal.Message += fmt.Sprintf(" This concerns the external check of policy %q, which runs before the request.", p.ID())
 	return nil, &refusal
 }
 
@@ -106,7 +106,7 @@ func (req *request) callModerationProvider(spec *manifest.ExternalCheck, checker
 // tenant has reached its limit of outbound connections.
 func markAsModerationProviderFailure(err *bulkhead.Error) error {
 	if isConnectionLimitError(err) {
-		return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The tenant has too many upstream connections. Try again.").WithCause(err)
+		return bulkhead.CodeCheckUnavailable.Errorf("The tenant has too many upstream connections.").WithCause(err)
 	}
 	return fmt.Errorf("%w: %w", guardrail.ErrCheckFailed, err)
 }

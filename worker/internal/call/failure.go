@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
@@ -20,7 +19,7 @@ import (
 
 var (
 	errInvalidResponse = bulkhead.CodeUpstreamInvalidResponse.Err()
-	errEventTooLarge   = bulkhead.CodeEventTooLarge.Errorf("The provider sent a stream event of more than %d bytes.", sse.MaxEventBytes)
+	errEventTooLarge   = bulkhead.CodeEventTooLarge.Errorf("The provider sent a stream event of more than %d bytes.", sse.MaxEventSize)
 
 	// errLimitReached ends a stream that has used up the tokens reserved for it, when the tenant's limits
 	// leave nothing more to reserve.
@@ -113,7 +112,8 @@ func (x *upstreamExchange) classifyError(ctx context.Context, err error) *attemp
 	case notSent:
 		f.err, f.retryable = x.unreachableError(err), true
 	case timedOut:
-		f.err, f.outcome = x.timeoutError().WithCause(err), bulkhead.TimedOut
+		timeoutErr := bulkhead.CodeUpstreamTimeout.Errorf("Provider %q sent no data for %s.", x.target.spec.Provider, x.watchdog.idleTimeout)
+		f.err, f.outcome = timeoutErr.WithCause(err), bulkhead.TimedOut
 		f.retryable = true
 	case isReported:
 		x.classifyProviderError(f, reported)
@@ -162,12 +162,6 @@ func (x *upstreamExchange) latencyError() *bulkhead.Error {
 	limit := x.watchdog.deadline.Sub(x.req.arrival).Round(time.Millisecond)
 	return bulkhead.CodeLatencyExceeded.Errorf("Provider %q took longer than the %s that the route or a policy allows.",
 		x.target.spec.Provider, limit)
-}
-
-// timeoutError returns the client error for a provider that has been silent for too long.
-func (x *upstreamExchange) timeoutError() *bulkhead.Error {
-	timeout := idleTimeout(x.target.provider, x.req.body.summary.Stream)
-	return bulkhead.CodeUpstreamTimeout.Errorf("Provider %q sent no data for %s.", x.target.spec.Provider, timeout)
 }
 
 // unreachableError returns the client error for a request that did not reach the provider.

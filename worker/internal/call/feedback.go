@@ -38,10 +38,10 @@ func (c *Caller) Feedback(ctx context.Context, in Request) (Feedback, error) {
 	}
 	id, err := bulkhead.ParseRequestID(feedback.RequestID)
 	if err != nil {
-		return Feedback{}, invalidValue("request_id", "request_id must be the x-request-id of a response.")
+		return Feedback{}, invalidValue("request_id", `Field "request_id" must be the x-request-id of a response.`)
 	}
 	if feedback.Score == nil || math.Abs(*feedback.Score) > 1 {
-		return Feedback{}, invalidValue("score", "score must be a number from -1 to 1.")
+		return Feedback{}, invalidValue("score", `Field "score" must be a number from -1 to 1.`)
 	}
 	return feedback, c.cfg.Accountant.RecordScore(ctx, req.key.Project, req.key.Env, id, *feedback.Score)
 }

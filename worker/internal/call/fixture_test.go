@@ -94,6 +94,7 @@ func newFixture(t testing.TB, opts fixtureOptions) *fixture {
 	if opts.editTenant != nil {
 		opts.editTenant(f.tenant)
 		hosts[control.Policy{Name: "house"}.CheckProviderName()] = hosts["spare"]
+		hosts[control.TokenHost("main", 0)] = hosts["spare"]
 	}
 	dir, dataKey := t.TempDir(), make([]byte, 32)
 	bc := accounting.Config{

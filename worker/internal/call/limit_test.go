@@ -2,6 +2,7 @@ package call_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -180,15 +181,17 @@ func TestLimitErrorNamesTheLimitItsOwnerRemainingAmountAndResetTime(t *testing.T
 			}
 			for _, endpoint := range []string{"chat/completions", "messages"} {
 				resp := f.do(testRequest{endpoint: endpoint, body: chatBody})
-				named := what + " of " + whose + " (limit "
+				space := strings.LastIndexByte(whose, ' ')
+				hyphenate := strings.NewReplacer(" ", "-").Replace
+				named := fmt.Sprintf("scope=%s, name=%q, metric=%s, limit=", hyphenate(whose[:space]), whose[space+1:], hyphenate(what))
 				if resp.status != 429 || !strings.Contains(resp.body, " exceeded for ") || !strings.HasPrefix(resp.header.Get("X-Bulkhead-Limit"), named) {
 					t.Errorf("%s, %s: %d %s, limit %q", named, endpoint, resp.status, resp.body, resp.header.Get("X-Bulkhead-Limit"))
 				}
 				if tc.header != "" {
 					checkRateHeaders(t, named, resp.header, endpoint == "messages", tc.header)
 				}
-				soon, until := resp.header.Get("Retry-After") != "" && resp.header.Get("X-Should-Retry") == "", strings.Contains(resp.body, "resets at 2")
-				if soon != (tc.again == "soon") || until != (tc.again == "window") || strings.Contains(resp.header.Get("X-Bulkhead-Limit"), " until 2") != (tc.again != "") {
+				soon, until := resp.header.Get("Retry-After") != "" && resp.header.Get("X-Should-Retry") == "", strings.Contains(resp.body, "resets at 00:00 UTC on 2")
+				if soon != (tc.again == "soon") || until != (tc.again == "window") || strings.Contains(resp.header.Get("X-Bulkhead-Limit"), ", reset=") != (tc.again != "") {
 					t.Errorf("%s, %s: %s, header %v", named, endpoint, resp.body, resp.header)
 				}
 			}
@@ -324,8 +327,9 @@ func TestQueuedRequestEndsOnTimeoutOrDisconnect(t *testing.T) {
 	first := make(chan testResponse, 1)
 	go func() { first <- f.do(testRequest{body: chatBody}) }()
 	<-in
-	const said = "concurrent requests of tenant acme (limit 1)"
-	if resp := f.do(testRequest{body: chatBody}); resp.status != 429 || resp.errorCode() != "queue_timeout" || resp.header.Get("X-Bulkhead-Limit") != said || !strings.Contains(resp.body, said) {
+	const header = `scope=tenant, name="acme", metric=concurrent-requests, limit=1, remaining=0`
+	const said = `concurrency limit of 1 for tenant \"acme\"`
+	if resp := f.do(testRequest{body: chatBody}); resp.status != 429 || resp.errorCode() != "queue_timeout" || resp.header.Get("X-Bulkhead-Limit") != header || !strings.Contains(resp.body, said) {
 		t.Errorf("%d %s", resp.status, resp.body)
 	}
 	ctx, disconnect := context.WithCancel(t.Context())

@@ -115,7 +115,7 @@ func (req *request) setRateLimitHeaders() {
 		req.setLimitStatusHeaders("Tokens", &summary.Tokens)
 	}
 	if limit := summary.MostUtilized; limit.Kind != 0 {
-		req.out.header.Set("X-Bulkhead-Limit", limit.HeaderValue(cfg.Tenant, limit.Remaining(), time.Now(), limit.Reset))
+		req.out.header.Set("X-Bulkhead-Limit", limit.HeaderValue(cfg.Tenant, limit.Remaining(), limit.Reset))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/redaction"
 )
 

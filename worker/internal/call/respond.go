@@ -19,7 +19,7 @@ import (
 const statusClientDisconnected = 499
 
 // errClientDisconnected is the error in the receipt of a request whose client disconnected.
-var errClientDisconnected = bulkhead.NewError(bulkhead.CodeClientDisconnected, "The client disconnected.")
+var errClientDisconnected = bulkhead.CodeClientDisconnected.Err()
 
 // response is the complete body of a successful response, as the client receives it.
 type response struct {

@@ -8,15 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 )
 
-var errDraining = &bulkhead.Error{
-	Kind:       bulkhead.Unavailable,
-	Code:       bulkhead.CodeWorkerDraining,
-	Message:    "The tenant's worker is restarting. Try again.",
-	RetryAfter: time.Second,
-}
+var errDraining = bulkhead.CodeWorkerDraining.Err().WithRetryAfter(time.Second)
 
-var errMissingModel = bulkhead.NewError(bulkhead.CodeMissingRequiredParameter, `The request must name a model in the field "model".`).
-	WithParam("model")
+var errMissingModel = bulkhead.CodeMissingRequiredParameter.Err().WithParam("model")
 
 // authenticate sets req.configView to a configuration that is at least as new as the gateway's, and
 // req.key to the sender's key. It rejects the request if that key is no longer valid.

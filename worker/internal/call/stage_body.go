@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"fmt"
 	"io"
 	"strings"
 	"time"
@@ -28,12 +27,7 @@ const (
 	maxFieldBytesInShrunkBody = 1 << 10
 )
 
-var errMemoryExhausted = &bulkhead.Error{
-	Kind:       bulkhead.RateLimited,
-	Code:       bulkhead.CodeBodyMemoryExhausted,
-	Message:    "Too many large requests are in progress. Try again.",
-	RetryAfter: time.Second,
-}
+var errMemoryExhausted = bulkhead.CodeBodyMemoryExhausted.Err().WithRetryAfter(time.Second)
 
 // requestBody is the body of a request in its current form.
 type requestBody struct {
@@ -91,15 +85,13 @@ func (req *request) receiveBody() ([]byte, error) {
 		case err != nil && req.cancelCause() != nil:
 			return nil, req.cancelCause()
 		case err != nil:
-			const message = "The request body ended early, or its compression is invalid."
-			return nil, bulkhead.NewError(bulkhead.CodeBodyIncomplete, message).WithCause(err)
+			return nil, bulkhead.CodeBodyIncomplete.Err().WithCause(err)
 		}
 	}
 }
 
 func (req *request) errBodyTooLarge() error {
-	message := fmt.Sprintf("The request body is larger than the limit of %d bytes.", req.caller.cfg.MaxBodyBytes)
-	return bulkhead.NewError(bulkhead.CodeRequestTooLarge, message)
+	return bulkhead.CodeRequestTooLarge.Errorf("The request body is larger than the limit of %d bytes.", req.caller.cfg.MaxBodyBytes)
 }
 
 // growBuffer returns a copy of data with a capacity of size bytes. It waits for at most

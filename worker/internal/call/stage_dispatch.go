@@ -1,9 +1,13 @@
 package call
 
 import (
+	"errors"
+	"slices"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/routing"
 )
@@ -46,9 +50,24 @@ func (req *request) admit() (*dispatcher, error) {
 		req.logDetails.SkippedTargets = routing.Sort(&req.routingSelection, req.targets)
 		return req.buildReservationPlan(req.targets)
 	})
+	if errors.Is(err, limits.ErrUnpriced) {
+		return nil, req.errUnpriced()
+	}
 	if err != nil {
 		return nil, err
 	}
 	req.timeline.startPhaseAt(phaseJournal, dequeuedAt)
 	return newDispatcher(req, admission), nil
+}
+
+// errUnpriced returns the error for a request under a budget, one of whose targets has no price.
+func (req *request) errUnpriced() error {
+	i := slices.IndexFunc(req.targets, func(t *target) bool { return len(t.prices) == 0 })
+	spec := req.targets[max(i, 0)].spec
+	err := bulkhead.CodeModelUnpriced.Errorf("Model %q of provider %q has no price, and a budget applies to the request.",
+		spec.Model, spec.Provider)
+	if currency := req.configView.Config.Prices.Currency; currency != "" && currency != "USD" {
+		err.Message += " The catalog's prices are in USD and do not apply, because the billing currency is " + currency + "."
+	}
+	return err
 }

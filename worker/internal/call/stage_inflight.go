@@ -14,7 +14,7 @@ import (
 var errKeyRevoked = &bulkhead.Error{
 	Kind:    bulkhead.Unauthenticated,
 	Code:    bulkhead.CodeKeyRevoked,
-	Message: "The request was terminated because its credential was revoked, was suspended or has expired.",
+	Message: "The request was terminated. " + bulkhead.CodeKeyRevoked.Message(),
 }
 
 // registerInflight replaces req.ctx with a context that is canceled when the request's key becomes

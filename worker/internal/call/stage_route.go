@@ -2,6 +2,7 @@ package call
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -102,24 +103,27 @@ func (req *request) mayFetchMedia(p *control.Provider) bool {
 
 // errNoTarget returns the error for a request whose targets were all skipped.
 func (req *request) errNoTarget(reason skipReason) error {
+	summary := &req.body.summary
 	switch {
 	case reason == skipNotSelfHosted:
-		return bulkhead.NewError(bulkhead.CodeContentBlocked,
-			"A policy restricts this request to self-hosted providers because of its content, but the model has no such provider.")
+		message := fmt.Sprintf("A policy restricts this request to self-hosted providers because of its content, but model %q has none. "+
+			"Use a self-hosted model, or remove the sensitive data.", summary.Model)
+		return bulkhead.NewError(bulkhead.CodeContentBlocked, message)
 	case reason == skipMediaURLs:
-		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
-			"The provider of this model may not fetch media from URLs. Send the content itself.").WithParam(manifest.MediaURLs)
+		message := fmt.Sprintf("The provider of model %q may not fetch media from URLs. Send the content itself.", summary.Model)
+		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed, message).WithParam(manifest.MediaURLs)
 	case reason == skipSharedProvider:
-		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
-			"The provider of this model is shared with other tenants or environments, so objects stored there cannot be referenced by ID. "+
-				"Send the content itself.").WithParam(req.body.summary.StoredObjectField)
+		message := fmt.Sprintf("Field %q refers to a stored object, but the provider of model %q is shared with other tenants or "+
+			"environments. Send the content itself.", summary.StoredObjectField, summary.Model)
+		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed, message).WithParam(summary.StoredObjectField)
 	case req.in.Endpoint.HasID():
 		return errResponseNotFound("")
 	case req.storedResponseRef.response != nil:
-		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
-			"The model's route no longer includes the provider that stores this response.").WithParam(req.storedResponseRef.bodyFieldName)
+		message := fmt.Sprintf("Model %q does not use the provider that stores the earlier response. Send the whole conversation.",
+			summary.Model)
+		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed, message).WithParam(req.storedResponseRef.bodyFieldName)
 	}
-	return bulkhead.NewError(bulkhead.CodeNoProvider, "No provider of this model is configured.")
+	return bulkhead.CodeNoProvider.Errorf("No provider of model %q is available.", summary.Model)
 }
 
 // targetSupportsRequest reports whether t's model has the context window and the features that the request needs.

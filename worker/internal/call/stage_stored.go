@@ -68,7 +68,7 @@ func (req *request) usesResponsesAPI() bool {
 // errResponseNotFound returns the error for an unknown response ID. It is the same for an ID that never
 // existed and for an ID of another project.
 func errResponseNotFound(param string) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeResponseNotFound, bulkhead.CodeResponseNotFound.Message()).WithParam(param)
+	return bulkhead.CodeResponseNotFound.Err().WithParam(param)
 }
 
 // isStoredAtTarget reports whether t's provider is the one that stores the referenced response. It is also true

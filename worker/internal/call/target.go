@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/routing"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/tokens"
 )
@@ -65,7 +66,8 @@ func (req *request) translate(t *target, maxOutput int64) error {
 		t.adapter, t.adapterInfo = adapter, adapter.Info()
 	}
 	if !slices.Contains(t.adapterInfo.Endpoints, req.in.Endpoint) {
-		return bulkhead.NewError(bulkhead.CodeUnsupportedEndpoint, "The provider of this model does not support this endpoint.")
+		return bulkhead.CodeUnsupportedEndpoint.Errorf("Provider %q of model %.128q does not support the endpoint /v1/%s.",
+			t.spec.Provider, req.body.summary.Model, req.in.Endpoint)
 	}
 
 	summary := &req.body.summary
@@ -90,7 +92,7 @@ func (req *request) translate(t *target, maxOutput int64) error {
 		return adapterError(err)
 	}
 	if !provider.IsSafePath(upstream.Path) { // on a wildcard route, the client chooses part of the path
-		return bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
+		return policy.ModelNotFound(summary.Model)
 	}
 	if req.in.Endpoint.HasID() {
 		upstream.Query = storedResponseQuery(req.in.Query)
@@ -107,5 +109,5 @@ func adapterError(err error) *bulkhead.Error {
 	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
 		return clientErr
 	}
-	return bulkhead.NewError(bulkhead.CodeAdapterFailed, "The provider's adapter failed.").WithCause(err)
+	return bulkhead.CodeAdapterFailed.Err().WithCause(err)
 }

@@ -32,14 +32,14 @@ type SendCheck func(p *control.Policy, checker *control.Provider, body []byte) (
 func runExternalCheck(req Request, p *control.Policy, session *pii.Session, send SendCheck, report *Report) error {
 	checker := req.View.Provider(p.CheckProviderName())
 	if checker != nil && !checker.SelfHosted && session.RequiresOwnProvider() {
-		return errContentBlocked("A policy restricts this request to self-hosted providers because of its content, " +
-			"but the external check of the policy " + p.ID() + " is not self-hosted.")
+		return bulkhead.CodeContentBlocked.Errorf("A policy restricts this request to self-hosted providers because of its content, "+
+			"but the external check of policy %q is not self-hosted.", p.ID())
 	}
 
 	flagged, err := requestModerationVerdict(req, p, checker, send)
 	switch {
 	case flagged:
-		return errContentBlocked("The external check of the policy " + p.ID() + " does not allow this request.")
+		return bulkhead.CodeContentBlocked.Errorf("The external check of policy %q does not allow this request.", p.ID())
 	case !errors.Is(err, ErrCheckFailed):
 		return err
 	case p.Spec.Check.OnFailure == manifest.FailOpen:
@@ -47,7 +47,7 @@ func runExternalCheck(req Request, p *control.Policy, session *pii.Session, send
 		return nil
 	}
 	report.Reason = fmt.Sprintf("%.256s", err)
-	return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The external check of the policy "+p.ID()+" gave no verdict. Try again.")
+	return bulkhead.CodeCheckUnavailable.Errorf("The external check of policy %q returned no verdict.", p.ID())
 }
 
 // requestModerationVerdict reports whether the checker flags the request. checker is nil if its provider is

@@ -27,12 +27,13 @@ func CheckContent(req Request, session *pii.Session, send SendCheck) (Report, er
 	var report Report
 	policies := req.View.Policies(req.Key)
 	if evadesPoliciesWithTokenIDs(req, policies) {
-		return report, errContentBlocked("The policies of this environment require the prompt as text. Do not send token IDs.")
+		return report, bulkhead.NewError(bulkhead.CodeContentBlocked,
+			"The policies of this environment require the prompt as text. Do not send token IDs.")
 	}
 
 	for _, p := range policies {
 		if allowed := p.Spec.Languages; len(allowed) > 0 && hasDisallowedLanguage(req, allowed) {
-			return report, errContentBlocked("The policy " + p.ID() + " allows only these languages: " + strings.Join(allowed, ", ") + ".")
+			return report, bulkhead.CodeContentBlocked.Errorf("Policy %q allows only these languages: %s.", p.ID(), strings.Join(allowed, ", "))
 		}
 		if p.Spec.Check == nil {
 			continue
@@ -42,10 +43,6 @@ func CheckContent(req Request, session *pii.Session, send SendCheck) (Report, er
 		}
 	}
 	return report, nil
-}
-
-func errContentBlocked(message string) error {
-	return bulkhead.NewError(bulkhead.CodeContentBlocked, message)
 }
 
 // evadesPoliciesWithTokenIDs reports whether the prompt consists of token IDs although a policy must read its

@@ -189,7 +189,8 @@ func (f *fieldFilter) applyPermission(kind, param string) (keep bool, err error)
 		f.result.Stripped = append(f.result.Stripped, name)
 		return false, nil
 	}
-	return false, bulkhead.NewError(bulkhead.CodeParameterNotAllowed, "The route does not allow "+kind+".").WithParam(param)
+	refusal := bulkhead.CodeParameterNotAllowed.Errorf("Route %q does not allow %s (field %.64q).", f.req.Route.Name, kind, param)
+	return false, refusal.WithParam(param)
 }
 
 // headerSafeName returns name, a field or tool name that the client chose, if it can safely appear in a response
@@ -208,7 +209,7 @@ func (f *fieldFilter) checkModelList(name string, value []byte) (err error) {
 		return err == nil
 	})
 	if syntaxErr != nil {
-		return bulkhead.NewError(bulkhead.CodeInvalidValue, name+" must be a list.").WithParam(name)
+		return bulkhead.NewError(bulkhead.CodeInvalidValue, fmt.Sprintf("Field %.64q must be a list of models.", name)).WithParam(name)
 	}
 	return err
 }

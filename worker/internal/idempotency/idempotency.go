@@ -27,12 +27,9 @@ const (
 
 // ErrKeyConsumed is returned for a key whose request may have been charged but left no complete
 // response.
-var ErrKeyConsumed = bulkhead.NewError(bulkhead.CodeIdempotencyKeyConsumed,
-	"The request with this Idempotency-Key reached a provider and may have been charged, but no complete response was stored. "+
-		"Use a new key to send it again.")
+var ErrKeyConsumed = bulkhead.CodeIdempotencyKeyConsumed.Err()
 
-var errKeyReused = bulkhead.NewError(bulkhead.CodeIdempotencyKeyReused,
-	"This Idempotency-Key was already used for a different request. Use a new key for each request.")
+var errKeyReused = bulkhead.CodeIdempotencyKeyReused.Err()
 
 // Digest is the first half of a SHA-256 hash.
 type Digest [16]byte
@@ -47,7 +44,7 @@ type Key struct {
 // of an environment has its own namespace of keys, and so has every user.
 func NewKey(header string, sender *control.Key, endpoint bulkhead.Endpoint, body []byte) (Key, error) {
 	if len(header) > MaxKeyBytes {
-		message := fmt.Sprintf("An Idempotency-Key may have at most %d bytes.", MaxKeyBytes)
+		message := fmt.Sprintf("The Idempotency-Key has %d bytes. Use a key of at most %d bytes.", len(header), MaxKeyBytes)
 		return Key{}, bulkhead.NewError(bulkhead.CodeInvalidValue, message)
 	}
 	user := ""

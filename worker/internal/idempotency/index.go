@@ -94,10 +94,7 @@ func (x *Index) Claim(key Key, request bulkhead.RequestID, now time.Time) (recor
 
 // errKeyInUse asks the client to wait for as long as the first request has been running.
 func errKeyInUse(runningFor time.Duration) error {
-	err := bulkhead.NewError(bulkhead.CodeIdempotencyKeyInUse,
-		"The first request with this Idempotency-Key is still running. Retry later to get its response.")
-	err.RetryAfter = min(max(runningFor, time.Second), time.Minute)
-	return err
+	return bulkhead.CodeIdempotencyKeyInUse.Err().WithRetryAfter(min(max(runningFor, time.Second), time.Minute))
 }
 
 // evictLocked drops the ended records that have expired or exceed maxFinishedRequestRecords.

@@ -24,11 +24,7 @@ import (
 const minRemainingLeaseTime = 250 * time.Millisecond
 
 // ErrLost is the error for clients when the node's lease has expired or is about to.
-var ErrLost = &bulkhead.Error{
-	Kind: bulkhead.Unavailable, Code: bulkhead.CodeLeaseLost,
-	Message:    "This node has lost contact with its cluster, so the request was not sent to a provider. Try again.",
-	RetryAfter: time.Second,
-}
+var ErrLost = bulkhead.CodeLeaseLost.Err().WithRetryAfter(time.Second)
 
 // Page is a read-only mapping of the shared memory page in which the supervisor publishes when this node's lease
 // to serve requests expires. A nil Page never expires. Check is safe for concurrent use.

@@ -198,7 +198,7 @@ func (l *Limiter) Reserve(req Request) Decision {
 
 	switch {
 	case eval.budgetLacksPrice:
-		return Decision{Refusal: errModelHasNoPrice()}
+		return Decision{Refusal: ErrUnpriced}
 	case eval.refused:
 		return Decision{Refusal: eval.refusal.clientError(&l.cal, l.tenant, l.currency)}
 	case eval.mustWait:

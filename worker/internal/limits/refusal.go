@@ -63,20 +63,43 @@ type Limit struct {
 	Max    int64 // requests, tokens, or money in the unit of bulkhead.Money
 }
 
-// Describe returns a description such as "cost per day of project web (limit 5.00)".
-func (l Limit) Describe(tenant bulkhead.TenantID) string {
-	level, name := l.Bucket.displayName(tenant)
-	return limitKindInfos[l.Kind].quantity + " of " + level + " " + name + " (limit " + l.Kind.format(l.Max) + ")"
+// formatWithUnit is like format, but adds the currency to money.
+func (k Kind) formatWithUnit(n int64, currency string) string {
+	if k.isCost() && currency != "" {
+		return k.format(n) + " " + currency
+	}
+	return k.format(n)
 }
 
-// HeaderValue returns the value of the x-bulkhead-limit header: the description of l, the remaining
-// amount and, if reset is positive, the time at which the limit resets.
-func (l Limit) HeaderValue(tenant bulkhead.TenantID, remaining int64, now time.Time, reset time.Duration) string {
-	text := l.Describe(tenant) + "; " + l.Kind.format(remaining) + " remaining"
-	if reset > 0 && reset < retryNever {
-		text += " until " + now.Add(reset).UTC().Format(time.RFC3339)
+// Describe returns a description such as `daily budget of 5.00 USD for project "web"`. currency may be empty.
+func (l Limit) Describe(tenant bulkhead.TenantID, currency string) string {
+	level, name := l.Bucket.displayName(tenant)
+	title := strings.ToLower(limitKindInfos[l.Kind].title)
+	return fmt.Sprintf("%s of %s for %s %q", title, l.Kind.formatWithUnit(l.Max, currency), level, name)
+}
+
+// HeaderValue returns the value of the x-bulkhead-limit header, which is a dictionary as defined in RFC 9651:
+//
+//	scope=project, name="web", metric=cost-per-day, limit="5.00", remaining="0.25", reset=3600
+//
+// Amounts of money are strings, because the decimals of RFC 9651 have only three fractional digits. reset is in seconds,
+// rounded up, and is omitted unless it is positive.
+func (l Limit) HeaderValue(tenant bulkhead.TenantID, remaining int64, reset time.Duration) string {
+	level, name := l.Bucket.displayName(tenant)
+	quote := ""
+	if l.Kind.isCost() {
+		quote = `"`
 	}
-	return text
+
+	value := "scope=" + strings.ReplaceAll(level, " ", "-") +
+		", name=" + strconv.Quote(name) +
+		", metric=" + strings.ReplaceAll(limitKindInfos[l.Kind].quantity, " ", "-") +
+		", limit=" + quote + l.Kind.format(l.Max) + quote +
+		", remaining=" + quote + l.Kind.format(remaining) + quote
+	if reset > 0 && reset < retryNever {
+		value += ", reset=" + strconv.FormatInt(int64((reset+time.Second-1)/time.Second), 10)
+	}
+	return value
 }
 
 // displayName returns the kind and name of the object that the bucket belongs to, as users see them.
@@ -136,7 +159,7 @@ func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency s
 	err := &bulkhead.Error{
 		Kind:  bulkhead.QuotaExhausted,
 		Code:  limitKindInfos[r.Kind].code,
-		Limit: r.HeaderValue(tenant, r.remaining, now, r.retryAfter),
+		Limit: r.HeaderValue(tenant, r.remaining, r.retryAfter),
 	}
 
 	var msg strings.Builder
@@ -149,30 +172,30 @@ func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency s
 		fmt.Fprintf(&msg, "The tenant is %s until %s (%s) because %s ", state, until, cal.loc, r.policy.Reason)
 	}
 
-	value := r.Kind.format(r.Max)
-	if r.Kind.isCost() && currency != "" {
-		value += " " + currency
-	}
+	value := r.Kind.formatWithUnit(r.Max, currency)
 	level, name := r.Bucket.displayName(tenant)
 	fmt.Fprintf(&msg, "%s of %s exceeded for %s %q.", limitKindInfos[r.Kind].title, value, level, name)
 	if r.neededAmount > 0 {
-		fmt.Fprintf(&msg, " The request may need %s, with %s remaining.", r.Kind.format(int64(r.neededAmount)), r.Kind.format(r.remaining))
+		needed := r.Kind.formatWithUnit(int64(r.neededAmount), currency)
+		fmt.Fprintf(&msg, " The request may need %s, with %s remaining.", needed, r.Kind.formatWithUnit(r.remaining, currency))
 	}
 
 	switch {
-	case r.retryAfter == retryNever: // retrying cannot help
+	case r.retryAfter == retryNever && r.Max == 0:
+		msg.WriteString(" Ask for a higher limit.")
+	case r.retryAfter == retryNever:
+		msg.WriteString(" Send a smaller request, or ask for a higher limit.")
 	case r.Kind < dailyRequests:
 		err.Kind = bulkhead.RateLimited
 		err.RetryAfter = r.retryAfter
 		fmt.Fprintf(&msg, " Try again in %s.", (r.retryAfter + time.Second - 1).Truncate(time.Second))
 	default:
-		fmt.Fprintf(&msg, " The limit resets at %s.", now.Add(r.retryAfter).In(cal.loc).Format(time.RFC3339))
+		resetAt := now.Add(r.retryAfter).In(cal.loc)
+		fmt.Fprintf(&msg, " It resets at %s on %s.", resetAt.Format("15:04 MST"), resetAt.Format(time.DateOnly))
 	}
 	err.Message = msg.String()
 	return err
 }
 
-func errModelHasNoPrice() *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeModelUnpriced,
-		"The model has no price, but a budget applies to this request. Ask an administrator to add the model to the price book.")
-}
+// ErrUnpriced refuses a request that has no price although a budget applies to it.
+var ErrUnpriced = bulkhead.CodeModelUnpriced.Err()

@@ -2,8 +2,8 @@ package pii
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"regexp"
@@ -155,8 +155,12 @@ func (s *Session) blockError(subject string) error {
 	if d == nil {
 		return nil
 	}
-	reason := cmp.Or(d.blockMessage, "it contains a value of the type "+d.name+".")
-	return bulkhead.NewError(bulkhead.CodeContentBlocked, "The policy "+d.policyID+" does not allow this "+subject+": "+reason)
+	if d.blockMessage != "" {
+		message := fmt.Sprintf("Policy %q does not allow this %s: %s", d.policyID, subject, d.blockMessage)
+		return bulkhead.NewError(bulkhead.CodeContentBlocked, message)
+	}
+	return bulkhead.CodeContentBlocked.Errorf("Policy %q does not allow this %s: it contains a value of the type %s.",
+		d.policyID, subject, d.name)
 }
 
 // maskText applies the policies' actions to the values in text, and returns it with placeholders.

@@ -8,9 +8,8 @@ import (
 )
 
 var (
-	errTokenExpired  = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
-	errScopeNotFound = bulkhead.NewError(bulkhead.CodeScopeNotFound,
-		"The project, environment or service account to which requests of users are billed does not exist.")
+	errTokenExpired  = bulkhead.CodeInvalidToken.Err()
+	errScopeNotFound = bulkhead.CodeScopeNotFound.Err()
 )
 
 // LookupKey returns the key of a request's sender without checking its validity, or nil if the key
@@ -58,10 +57,10 @@ func (v *View) Authenticate(meta *control.RequestMeta, now time.Time) (*control.
 func (v *View) ValidKey(id bulkhead.KeyID, now time.Time) (*control.Key, error) {
 	key := v.keys[id]
 	if key == nil || key.Revoked || (!key.ExpiresAt.IsZero() && !now.Before(key.ExpiresAt)) {
-		return nil, bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
+		return nil, bulkhead.CodeInvalidAPIKey.Err()
 	}
 	if key.Suspended {
-		return nil, bulkhead.NewError(bulkhead.CodeKeySuspended, "This API key is suspended.")
+		return nil, bulkhead.CodeKeySuspended.Errorf("API key %q is suspended.", id)
 	}
 	return key, nil
 }

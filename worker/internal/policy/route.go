@@ -38,12 +38,17 @@ func (v *View) Route(key *control.Key, model string) (Route, error) {
 
 	route.Route = v.Config.Routes[route.Name]
 	if len(route.Targets) == 0 {
-		return route, bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
+		return route, ModelNotFound(model)
 	}
 	rules := v.rulesFor(key)
 	route.Latency = shorterTimeLimit(rules.maxLatency, route.MaxLatency)
 	route.TTFT = shorterTimeLimit(rules.maxTTFT, route.MaxTTFT)
 	return route, nil
+}
+
+// ModelNotFound returns the error for a model name that a client sent and that nothing serves.
+func ModelNotFound(model string) *bulkhead.Error {
+	return bulkhead.CodeModelNotFound.Errorf("Model %.128q was not found.", model).WithParam("model")
 }
 
 // shorterTimeLimit returns the shorter of limit and the duration in text. A limit of 0 and an empty

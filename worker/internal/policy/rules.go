@@ -80,22 +80,31 @@ func (v *View) Policies(key *control.Key) []*control.Policy { return v.rulesFor(
 // model.
 func (v *View) CheckAccess(key *control.Key, endpoint bulkhead.Endpoint, model string) error {
 	if len(key.Endpoints) > 0 && !endpoint.CoveredBy(key.Endpoints) {
-		return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "This API key may not use this endpoint.")
+		return bulkhead.CodeEndpointNotAllowed.Errorf("API key %q may not use the endpoint /v1/%s, only %s.",
+			key.ID, endpoint, strings.Join(key.Endpoints, ", "))
+	}
+	if !allowlistPermitsModel(key.Models, model) {
+		return errModelNotAllowed("API key", string(key.ID), model)
 	}
 	rules := v.rulesFor(key)
-	if !allowlistPermitsModel(key.Models, model) || !allowlistPermitsModel(rules.allowedModels, model) {
-		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.").WithParam("model")
+	if !allowlistPermitsModel(rules.allowedModels, model) {
+		return errModelNotAllowed("Environment", key.Project+"/"+key.Env, model)
 	}
 
 	for _, p := range rules.policies {
 		if !p.Spec.AllowsEndpoint(string(endpoint)) {
-			return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "The policy "+p.ID()+" does not allow this endpoint.")
+			return bulkhead.CodeEndpointNotAllowed.Errorf("Policy %q does not allow the endpoint /v1/%s.", p.ID(), endpoint)
 		}
 	}
 	if p := rules.policyForbidding(model); p != nil {
-		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "The policy "+p.ID()+" does not allow this model.").WithParam("model")
+		return errModelNotAllowed("Policy", p.ID(), model)
 	}
 	return nil
+}
+
+// errModelNotAllowed returns the error for a model that the object with the given kind and name forbids.
+func errModelNotAllowed(kind, name, model string) error {
+	return bulkhead.CodeModelNotAllowed.Errorf("%s %q does not allow model %.128q.", kind, name, model).WithParam("model")
 }
 
 // allowlistPermitsModel reports whether model matches one of the patterns. An empty list allows every model.
@@ -123,9 +132,8 @@ func (v *View) CheckPromptSize(key *control.Key, tokens int64) error {
 	for _, p := range v.rulesFor(key).policies {
 		if limit := p.Spec.MaxPrompt; limit != nil && tokens > *limit {
 			// Coding agents recognize these phrases and compact their conversation.
-			message := fmt.Sprintf("Prompt is too long: it has about %d tokens, and the policy %s allows %d. "+
-				"Please reduce the length of the messages.", tokens, p.ID(), *limit)
-			return bulkhead.NewError(bulkhead.CodeContextLengthExceeded, message)
+			return bulkhead.CodeContextLengthExceeded.Errorf("Prompt is too long: it has about %d tokens, and policy %q allows %d.",
+				tokens, p.ID(), *limit)
 		}
 	}
 	return nil
@@ -137,8 +145,7 @@ func (v *View) CheckPromptSize(key *control.Key, tokens int64) error {
 func (v *View) CheckSender(key *control.Key, feature, user string) error {
 	rules := v.rulesFor(key)
 	if key.Personal && !rules.settings.PersonalKeys {
-		return bulkhead.NewError(bulkhead.CodePersonalKeyNotAllowed,
-			"The environment "+rules.settings.Env+" does not accept personal keys. Use the key of a service.")
+		return bulkhead.CodePersonalKeyNotAllowed.Errorf("Environment %q does not accept personal keys.", key.Project+"/"+key.Env)
 	}
 
 	for _, tag := range rules.settings.RequiredTags {
@@ -157,7 +164,7 @@ func (v *View) CheckSender(key *control.Key, feature, user string) error {
 			value, hint = strings.TrimSpace(user), "send the header "+control.HeaderUser+"."
 		}
 		if value == "" {
-			return bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag "+tag+": "+hint).WithParam(tag)
+			return bulkhead.NewError(bulkhead.CodeMissingTag, fmt.Sprintf("The request lacks the required tag %q: %s", tag, hint)).WithParam(tag)
 		}
 	}
 	return nil

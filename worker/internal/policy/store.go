@@ -71,7 +71,7 @@ func (s *Store) WaitForRevision(ctx context.Context, rev uint64) (*View, error) 
 		case <-ctx.Done():
 			return nil, fmt.Errorf("wait for revision %d of the tenant's configuration: %w", rev, ctx.Err())
 		case <-timer.C:
-			return nil, bulkhead.NewError(bulkhead.CodePolicyPending, "The tenant's configuration is being updated. Try again.")
+			return nil, bulkhead.CodePolicyPending.Err()
 		}
 	}
 	return view, nil

@@ -230,20 +230,8 @@ func (q *Queue) onTimer() {
 	q.dispatch()
 }
 
-func errFull() *bulkhead.Error {
-	e := bulkhead.NewError(bulkhead.CodeQueueFull, "The tenant's request queue is full. Try again later.")
-	e.RetryAfter = retryAfter
-	return e
-}
+func errFull() *bulkhead.Error { return bulkhead.CodeQueueFull.Err().WithRetryAfter(retryAfter) }
 
-func errTimeout() *bulkhead.Error {
-	e := bulkhead.NewError(bulkhead.CodeQueueTimeout, "The request timed out in the tenant's queue. Try again later.")
-	e.RetryAfter = retryAfter
-	return e
-}
+func errTimeout() *bulkhead.Error { return bulkhead.CodeQueueTimeout.Err().WithRetryAfter(retryAfter) }
 
-func errClosed() *bulkhead.Error {
-	e := bulkhead.NewError(bulkhead.CodeDraining, "The gateway is restarting this tenant's worker.")
-	e.RetryAfter = retryAfter
-	return e
-}
+func errClosed() *bulkhead.Error { return bulkhead.CodeDraining.Err().WithRetryAfter(retryAfter) }

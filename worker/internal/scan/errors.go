@@ -1,65 +1,60 @@
 package scan
 
 import (
+	"fmt"
 	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Error messages contain offsets and field names, but never values from the body.
+// Error messages contain offsets and field names, but no values from the body.
 
 func errJSON(at int, why string) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeInvalidJSON,
-		"The request body is not valid JSON: "+why+" (byte "+strconv.Itoa(at)+").")
+	return bulkhead.CodeInvalidJSON.Errorf("The request body is not valid JSON: %s (byte %d).", why, at)
 }
 
 func errUTF8(at int) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeInvalidUTF8,
-		"The request body is not valid UTF-8 (byte "+strconv.Itoa(at)+").")
+	return bulkhead.CodeInvalidUTF8.Errorf("The request body is not valid UTF-8 (byte %d).", at)
 }
 
 func errSurrogate(at int) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeInvalidUTF8,
-		"The request body contains an unpaired surrogate (byte "+strconv.Itoa(at)+").")
+	return bulkhead.CodeInvalidUTF8.Errorf("The request body contains an unpaired surrogate (byte %d).", at)
 }
 
 func errTrailingData(at int) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeTrailingData,
-		"The request body has data after its JSON object (byte "+strconv.Itoa(at)+").")
+	return bulkhead.CodeTrailingData.Errorf("The request body has data after its JSON object (byte %d).", at)
 }
 
 func errTooDeep(at int) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeTooDeep,
-		"The request body is nested more than "+strconv.Itoa(MaxDepth)+" levels deep (byte "+strconv.Itoa(at)+").")
+	return bulkhead.CodeTooDeep.Errorf("The request body is nested more than %d levels deep (byte %d).", MaxDepth, at)
 }
 
 func errTooManyKeys() *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeTooManyKeys,
-		"The request body has more than "+strconv.Itoa(MaxKeys)+" keys.")
+	return bulkhead.CodeTooManyKeys.Errorf("The request body has more than %d keys.", MaxKeys)
 }
 
 // errDuplicateKey names the key only at the top level, because deeper keys may be the client's content.
 func errDuplicateKey(at int, key []byte, depth int) *bulkhead.Error {
-	e := bulkhead.NewError(bulkhead.CodeDuplicateKey,
-		"An object in the request body has a duplicate key (byte "+strconv.Itoa(at)+").")
-	if depth == 1 {
-		e.Param = printableKey(key)
+	if depth != 1 {
+		return bulkhead.CodeDuplicateKey.Errorf("An object in the request body has a duplicate key (byte %d).", at)
 	}
-	return e
+	name := printableKey(key)
+	return bulkhead.CodeDuplicateKey.Errorf("The request body has the key %q twice (byte %d).", name, at).WithParam(name)
 }
 
 func errAmbiguousKey(key []byte) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeAmbiguousKey,
-		"A key in the request body is an alternative spelling of a known parameter.").WithParam(printableKey(key))
+	name := printableKey(key)
+	return bulkhead.CodeAmbiguousKey.Errorf("Field %q is an alternative spelling of a known parameter.", name).WithParam(name)
 }
 
 func errUpstreamOverride(key []byte) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeUnknownParameter,
-		"Upstream addresses and credentials cannot be chosen by a request.").WithParam(printableKey(key))
+	name := printableKey(key)
+	return bulkhead.CodeUnknownParameter.Errorf("Field %q is not allowed, because a request cannot choose the upstream address or credential.",
+		name).WithParam(name)
 }
 
 func errInvalidValue(param, must string) *bulkhead.Error {
-	return bulkhead.NewError(bulkhead.CodeInvalidValue, param+" "+must+".").WithParam(param)
+	return bulkhead.NewError(bulkhead.CodeInvalidValue, fmt.Sprintf("Field %q %s.", param, must)).WithParam(param)
 }
 
 func errOutOfRange(param string, limit int64) *bulkhead.Error {

@@ -130,7 +130,7 @@ func (d *Summary) setModel(text []byte) *bulkhead.Error {
 	const tooLong = 129 // one byte more than the longest valid name
 	name := string(text[:min(len(text), tooLong)])
 	if name != "" && !bulkhead.ValidModel(name) {
-		return bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
+		return bulkhead.CodeModelNotFound.Errorf("Model %.128q was not found, because it is not a valid name.", name).WithParam("model")
 	}
 	d.Model = name
 	return nil
@@ -267,7 +267,7 @@ func (s *scanner) rejectBackgroundMode() *bulkhead.Error {
 	}
 	on, err := s.readBool("background")
 	if err == nil && on {
-		return errNotAllowed("background", "Background responses are not allowed.")
+		return errNotAllowed("background", `Background responses are not supported. Remove the field "background", or use streaming.`)
 	}
 	return err
 }

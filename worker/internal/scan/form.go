@@ -58,7 +58,7 @@ func (f *formScanner) readPart(part provider.FormPart, value []byte) *bulkhead.E
 			f.summary.MediaTokens += estimatedTokensPerImage
 		}
 	case isURLPart(part.Name, value): // the size of the file would be unknown
-		return errNotAllowed(part.Name, "Files must be uploaded in the form. URLs are not allowed.")
+		return errNotAllowed(part.Name, "A form field refers to a file by URL, which is not allowed. Upload the file in the form.")
 	default:
 		f.summary.PromptBytes += int64(len(value))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 )
 
 // modelCreatedAt is the creation time of every model in Unix seconds (2025-01-01). Clients require
@@ -62,8 +63,7 @@ func (h *Handler) getModel(w http.ResponseWriter, r *http.Request, in call.Reque
 	i, found := searchModels(models, in.PathID)
 	switch {
 	case !found:
-		notFound := bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
-		writeError(w, notFound, format, in.Meta.Request)
+		writeError(w, policy.ModelNotFound(in.PathID), format, in.Meta.Request)
 	case format == bulkhead.Anthropic:
 		writeJSON(w, anthropicModel(models[i]))
 	default:
@@ -106,7 +106,7 @@ func anthropicModel(m call.Model) any {
 func anthropicModelListPage(models []call.Model, query url.Values) (any, error) {
 	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultPageSize)))
 	if err != nil || limit < 1 || limit > maxPageSize {
-		message := fmt.Sprintf("limit must be an integer from 1 to %d.", maxPageSize)
+		message := fmt.Sprintf(`Parameter "limit" must be an integer from 1 to %d.`, maxPageSize)
 		return nil, bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam("limit")
 	}
 

@@ -24,8 +24,7 @@ const (
 	maxZstdWindow = 8 << 20
 )
 
-var errUnsupportedEncoding = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse,
-	"The provider's response has an unsupported content encoding.")
+var errUnsupportedEncoding = bulkhead.CodeUpstreamInvalidResponse.Errorf("The provider's response has an unsupported content encoding.")
 
 // decompressors is the read-only table of supported content encodings.
 var decompressors = map[string]func(io.Reader) (io.Reader, error){

@@ -73,7 +73,7 @@ func describeError(err error) string {
 
 // dialFailureMessages maps the egress broker's error codes to explanations for clients.
 var dialFailureMessages = map[string]string{
-	control.CodeDenied:  "its configuration does not allow its address",
+	control.CodeDenied:  "its address is not allowed (a private address needs allow_private: true)",
 	control.CodeRefused: "the connection was refused",
 	control.CodeTimeout: "the connection timed out",
 	control.CodeDNS:     "its host name cannot be resolved",

@@ -51,7 +51,7 @@ func (r *eventStreamReader) readMessage() error {
 		return err
 	}
 	if err == nil && binary.BigEndian.Uint32(prelude) > maxMessageBytes {
-		return bulkhead.NewError(bulkhead.CodeEventTooLarge, bulkhead.CodeEventTooLarge.Message())
+		return bulkhead.CodeEventTooLarge.Err()
 	}
 
 	message, err := eventstream.NewDecoder().Decode(r.source, nil)

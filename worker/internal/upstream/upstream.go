@@ -118,7 +118,7 @@ func (pool *Pool) Send(ctx context.Context, r Request) (*http.Response, error) {
 		return nil, &NotSentError{err}
 	}
 	if err := t.authorize(ctx, req, r); err != nil {
-		clientErr := bulkhead.NewError(bulkhead.CodeUpstreamAuthFailed, "The gateway has no valid credential for the provider.")
+		clientErr := bulkhead.CodeUpstreamAuthFailed.Errorf("The gateway could not authenticate to provider %q.", r.Provider.Name)
 		return nil, &NotSentError{clientErr.WithCause(err)}
 	}
 	return t.roundTrip(ctx, req, r)

@@ -114,14 +114,14 @@ func (x *exchange) setIdentity(identity *Identity) *bulkhead.Error {
 	x.identity = *identity
 	x.tenant = x.g.tenantOf(identity.Tenant)
 	if identity.TenantSuspended {
-		return errTenantSuspended
+		return bulkhead.CodeTenantSuspended.Errorf("Tenant %q is suspended.", identity.Tenant)
 	}
 	if identity.KeySuspended {
-		return errKeySuspended
+		return bulkhead.CodeKeySuspended.Errorf("API key %q is suspended.", identity.Key)
 	}
 	if len(identity.Sources) > 0 && !containsAddr(identity.Sources, x.clientAddr) {
 		x.g.cfg.OnAuthFailure(x.clientAddr)
-		return errSourceNotAllowed
+		return bulkhead.CodeSourceNotAllowed.Errorf("The API key may not be used from the IP address %s.", x.clientAddr)
 	}
 	return nil
 }

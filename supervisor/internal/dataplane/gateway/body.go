@@ -41,7 +41,7 @@ func (x *exchange) readBody(p []byte) (int, error) {
 	}
 	switch {
 	case x.bytesIn > x.g.cfg.TenantLimits.MaxBody:
-		return n, errBodyTooLarge
+		return n, x.errBodyTooLarge()
 	case err == io.EOF:
 		x.body.fullyRead = true
 		if x.body.hasDeadline {

@@ -221,7 +221,7 @@ func (x *exchange) admit() *bulkhead.Error {
 func (x *exchange) resolveEndpoint(path string, firstEscape int) *bulkhead.Error {
 	x.endpoint, x.workerPath = findEndpoint(path, firstEscape)
 	if x.endpoint == nil {
-		return errNotFound
+		return bulkhead.CodeUnknownURL.Errorf("No endpoint exists at %.128q.", path)
 	}
 	method, h := x.r.Method, x.w.Header()
 	switch {
@@ -232,7 +232,7 @@ func (x *exchange) resolveEndpoint(path string, firstEscape int) *bulkhead.Error
 		return errWebSocketUnsupported
 	}
 	h["Allow"] = []string{x.endpoint.Allow}
-	return errMethodNotAllowed
+	return bulkhead.CodeMethodNotAllowed.Errorf("The endpoint /v1/%s does not support the method %.16q.", x.endpoint.Endpoint, method)
 }
 
 // checkBodyHeaders rejects a Content-Length above TenantLimits.MaxBody, and every
@@ -248,7 +248,7 @@ func (x *exchange) checkBodyHeaders() *bulkhead.Error {
 		return errUnsupportedContentEncoding
 	}
 	if x.r.ContentLength > x.g.cfg.TenantLimits.MaxBody {
-		return errBodyTooLarge
+		return x.errBodyTooLarge()
 	}
 	return nil
 }
@@ -258,10 +258,10 @@ func (x *exchange) reserveCapacity() *bulkhead.Error {
 	t := x.tenant
 	if !x.connTracker.assignTenant(t) {
 		x.w.Header().Set("Connection", "close")
-		return errTooManyConnections
+		return t.errLimitExceeded(bulkhead.CodeTooManyConnections, int64(t.limits.Connections), "connections")
 	}
 	if !tryAdd(&t.inFlight, 1, int64(t.limits.InFlight)) {
-		return t.limitError(errTooManyInFlight, time.Now())
+		return t.limitError(t.errTooManyInFlight(), time.Now())
 	}
 	need := int64(smallBufferBytes)
 	if n := x.r.ContentLength; n < 0 || n > maxSmallBodyBytes {
@@ -269,7 +269,7 @@ func (x *exchange) reserveCapacity() *bulkhead.Error {
 	}
 	if !tryAdd(&t.bufferedBytes, need, t.limits.BufferedBytes) {
 		t.inFlight.Add(-1)
-		return t.limitError(errTooManyBufferedBytes, time.Now())
+		return t.limitError(t.errLimitExceeded(bulkhead.CodeTooManyBytesInFlight, t.limits.BufferedBytes, "buffered bytes"), time.Now())
 	}
 	x.reservedBufferBytes = need
 	return nil

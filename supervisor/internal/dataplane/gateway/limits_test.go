@@ -320,19 +320,20 @@ func TestInFlightLimitReturns503Not429WhileWorkerIsUnavailable(t *testing.T) {
 func TestRequestOverLimitGets503Not429ShortlyAfterWorkerOutage(t *testing.T) {
 	var acme tenant
 	now := time.Now()
+	overLimit := bulkhead.CodeTooManyRequestsInFlight.Err()
 	limitError := func(waiting int64, after time.Duration) *bulkhead.Error {
 		acme.waitingRequests.Store(waiting)
-		return acme.limitError(errTooManyInFlight, now.Add(after))
+		return acme.limitError(overLimit, now.Add(after))
 	}
 	for _, c := range []struct {
 		waiting int64
 		after   time.Duration
 		want    *bulkhead.Error
 	}{
-		{outageWaitingRequestThreshold - 1, 0, errTooManyInFlight},
+		{outageWaitingRequestThreshold - 1, 0, overLimit},
 		{outageWaitingRequestThreshold, 0, errWorkerStarting},
 		{0, postOutageBacklogWindow - 1, errWorkerStarting},
-		{0, postOutageBacklogWindow, errTooManyInFlight},
+		{0, postOutageBacklogWindow, overLimit},
 	} {
 		if got := limitError(c.waiting, c.after); got != c.want {
 			t.Errorf("%d wait, %v later: %v, want %v", c.waiting, c.after, got, c.want)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
@@ -122,7 +123,9 @@ func TestRequestsFromOtherNodesCountAgainstTenantInFlightLimit(t *testing.T) {
 
 func TestLimitExceededOnAnotherNodeReachesClientAs429(t *testing.T) {
 	r := newTestGateway(t, func(c *Config) {
-		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) { return nil, errTooManyInFlight })
+		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) {
+			return nil, bulkhead.CodeTooManyRequestsInFlight.Err().WithRetryAfter(time.Second)
+		})
 	})
 	res, body := r.roundTrip(t, post("/v1/completions", "{}"))
 	if res.StatusCode != http.StatusTooManyRequests || !strings.Contains(body, "too_many_requests_in_flight") || r.countRequests("acme", resultRefusedLimit) != 1 {

@@ -60,12 +60,12 @@ func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 		}
 		tag, ok := decodeTag(lines[0])
 		if len(lines) > 1 || !ok {
-			return nil, errInvalidTag
+			return nil, bulkhead.CodeInvalidTag.Errorf("The header %s is not valid.", strings.ToLower(name))
 		}
 		b = appendHeaderField(b, name, tag)
 	}
 	if len(b) > maxForwardedHeaderBytes {
-		return nil, errHeadersTooLarge
+		return nil, errForwardedHeadersTooLarge
 	}
 	return b, nil
 }

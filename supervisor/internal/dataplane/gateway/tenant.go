@@ -81,7 +81,7 @@ func (t *tenant) delayRejection(ctx context.Context) bool {
 func (g *Gateway) AdmitRemote(id bulkhead.TenantID) (release func(), err error) {
 	t := g.tenantOf(id)
 	if !tryAdd(&t.inFlight, 1, int64(t.limits.InFlight)) {
-		return nil, t.limitError(errTooManyInFlight, time.Now())
+		return nil, t.limitError(t.errTooManyInFlight(), time.Now())
 	}
 	return func() { t.inFlight.Add(-1) }, nil
 }

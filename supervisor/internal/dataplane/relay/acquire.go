@@ -13,11 +13,10 @@ import (
 
 // Errors that are sent to clients.
 var (
-	errTenantUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
-		Message: "The tenant is moving to another node or starting. Try again."}
-	errTenantSuspended = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
-	errTenantNotFound  = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound,
-		Message: "The tenant does not exist."}
+	errTenantUnavailable = bulkhead.CodeTenantUnavailable.Err().WithRetryAfter(time.Second)
+	errTenantSuspended   = bulkhead.CodeTenantSuspended.Err()
+	errTenantNotFound    = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound,
+		Message: bulkhead.CodeTenantNotFound.Message()}
 )
 
 // retryableError is a failure before the request was handed over to a worker. Another attempt, on

@@ -21,8 +21,7 @@ const (
 	workerExitGrace  = time.Second     // time within which the supervisor notices that a worker has died
 )
 
-var errWorkerUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerUnavailable, RetryAfter: time.Second,
-	Message: "The tenant's worker is not available at the moment."}
+var errWorkerUnavailable = bulkhead.CodeWorkerUnavailable.Err().WithRetryAfter(time.Second)
 
 // ServeTenant serves a stream from another node's router. It connects the stream to the
 // tenant's worker, and copies bytes in both directions until one side ends. Then it
@@ -210,12 +209,7 @@ func errorResponse(err error) *connectResponse {
 	if m, ok := errors.AsType[*retryableError](err); ok {
 		e := errTenantUnavailable
 		if m.retryAfter > 0 { // The worker restarts after a backoff.
-			e = &bulkhead.Error{
-				Kind:       bulkhead.Unavailable,
-				Code:       bulkhead.CodeWorkerRestarting,
-				Message:    e.Message,
-				RetryAfter: m.retryAfter,
-			}
+			e = bulkhead.CodeWorkerRestarting.Err().WithRetryAfter(m.retryAfter)
 			return &connectResponse{State: stateRejected, Error: transport.ToWire(e)}
 		}
 		return &connectResponse{State: stateTenantMoving, Error: transport.ToWire(e)}

@@ -24,7 +24,7 @@ const MaxTokenBytes = 24 << 10
 
 // These errors do not depend on the token, so that a response does not reveal which check failed.
 var (
-	errInvalidToken           = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
+	errInvalidToken           = bulkhead.CodeInvalidToken.Err()
 	errUserMayNotSendRequests = bulkhead.NewError(bulkhead.CodeMemberNotAllowed,
 		"This user may not send inference requests. Ask an administrator to add a matching entry to request_scopes.")
 	errGroupsOmitted = bulkhead.NewError(bulkhead.CodeMemberNotAllowed,

@@ -19,7 +19,7 @@ import (
 func (c *Config) connect(ctx context.Context, provider string, t Target) (*os.File, error) {
 	if t.Hosted {
 		if c.Hosted == nil {
-			return nil, bulkhead.NewError(bulkhead.CodeModelFailed, "This node runs no model servers.")
+			return nil, bulkhead.CodeModelFailed.Errorf("This node runs no model servers.")
 		}
 		return c.Hosted(ctx, provider)
 	}

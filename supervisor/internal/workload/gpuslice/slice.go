@@ -39,7 +39,7 @@ func (m *Manager) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, 
 				err = ctx.Err()
 			}
 		}
-		return nil, bulkhead.NewError(bulkhead.CodeSliceUnavailable, bulkhead.CodeSliceUnavailable.Message()).
+		return nil, bulkhead.CodeSliceUnavailable.Err().
 			WithCause(fmt.Errorf("slice of %s: %w", id, err))
 	}
 }

@@ -259,7 +259,7 @@ func (s *server) recordExit(uptime time.Duration, err error) {
 	s.startErr = bulkhead.AsError(err)
 	s.missingSliceOrWeights = s.startErr.Kind == bulkhead.Unavailable
 	if !s.missingSliceOrWeights {
-		s.startErr = bulkhead.NewError(bulkhead.CodeModelFailed, bulkhead.CodeModelFailed.Message()).WithCause(err)
+		s.startErr = bulkhead.CodeModelFailed.Err().WithCause(err)
 		pause, s.inCrashLoop = s.restarts.recordFailure(now, uptime)
 	}
 	s.retryAt = now.Add(pause)

@@ -139,7 +139,7 @@ func (m *Manager) Connect(ctx context.Context, tenant bulkhead.TenantID, model s
 	m.Sync() // The tenant's worker may already know of a new model that this Manager has not seen yet.
 	s := m.server(tenant, model)
 	if s == nil {
-		return nil, bulkhead.NewError(bulkhead.CodeModelFailed, "The hosted model is not on this node.")
+		return nil, bulkhead.CodeModelFailed.Errorf("The hosted model is not on this node.")
 	}
 	return s.connect(ctx)
 }

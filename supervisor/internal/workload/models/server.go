@@ -158,7 +158,7 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 		}
 		s.mu.Lock()
 		if err := ctx.Err(); err != nil {
-			return nil, bulkhead.NewError(bulkhead.CodeModelStarting, bulkhead.CodeModelStarting.Message()).WithCause(err)
+			return nil, bulkhead.CodeModelStarting.Err().WithCause(err)
 		}
 	}
 }

@@ -20,24 +20,18 @@ var (
 
 // Errors for clients whose request may succeed on another node, or on this node a little later.
 var (
-	errTenantMoved            = retryableError(bulkhead.CodeTenantMoved, "The tenant is served by another node. Try again.")
-	errTenantMoving           = retryableError(bulkhead.CodeTenantMoving, "The tenant is moving to another node. Try again.")
-	errNoLease                = retryableError(bulkhead.CodeNoLease, "This node is cut off from its cluster. Try again.")
-	errShuttingDown           = retryableError(bulkhead.CodeShuttingDown, "The gateway is shutting down. Try again.")
-	errTooManyWaitingRequests = retryableError(bulkhead.CodeWorkerStarting,
-		"Too many requests are waiting for the tenant's worker to start. Try again.")
+	errTenantMoved            = bulkhead.CodeTenantMoved.Err().WithRetryAfter(time.Second)
+	errTenantMoving           = bulkhead.CodeTenantMoving.Err().WithRetryAfter(time.Second)
+	errNoLease                = bulkhead.CodeNoLease.Err().WithRetryAfter(time.Second)
+	errShuttingDown           = bulkhead.CodeShuttingDown.Err().WithRetryAfter(time.Second)
+	errTooManyWaitingRequests = bulkhead.CodeWorkerStarting.Err().WithRetryAfter(time.Second)
 )
 
 // Errors for clients whose request will not succeed on a retry.
 var (
-	errSuspended    = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
-	errTenantErased = bulkhead.NewError(bulkhead.CodeTenantErased, "The tenant's data is being destroyed.")
+	errSuspended    = bulkhead.CodeTenantSuspended.Err()
+	errTenantErased = bulkhead.CodeTenantErased.Err()
 )
-
-// retryableError returns an error of kind Unavailable that asks the client to retry after a second.
-func retryableError(code bulkhead.Code, message string) *bulkhead.Error {
-	return &bulkhead.Error{Kind: bulkhead.Unavailable, Code: code, Message: message, RetryAfter: time.Second}
-}
 
 // protocolError means that a worker sent a message that the control protocol does not allow.
 type protocolError struct{ detail string }

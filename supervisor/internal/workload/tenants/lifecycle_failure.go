@@ -119,7 +119,7 @@ func (l *lifecycle) backoffErrorLocked() error {
 		return &bulkhead.Error{
 			Kind:       bulkhead.Unavailable,
 			Code:       l.permanentErrCode,
-			Message:    "The tenant's log cannot be used. Contact the gateway's operator.",
+			Message:    l.permanentErrCode.Message(),
 			RetryAfter: time.Minute,
 			Err:        errors.New(l.lastErr),
 		}
@@ -127,7 +127,7 @@ func (l *lifecycle) backoffErrorLocked() error {
 	return &bulkhead.Error{
 		Kind:       bulkhead.Unavailable,
 		Code:       bulkhead.CodeWorkerRestarting,
-		Message:    "The tenant's worker failed and will restart shortly. Try again.",
+		Message:    bulkhead.CodeWorkerRestarting.Message(),
 		RetryAfter: max(time.Until(l.retryAt), minBackoff),
 		Err:        errors.New(l.lastErr),
 	}

@@ -85,7 +85,7 @@ func (m *Manager) Acquire(ctx context.Context, id bulkhead.TenantID) (*WorkerHan
 		return nil, &bulkhead.Error{
 			Kind:    bulkhead.PermissionDenied,
 			Code:    bulkhead.CodeTenantNotFound,
-			Message: "The tenant does not exist.",
+			Message: bulkhead.CodeTenantNotFound.Message(),
 		}
 	}
 	if err != nil {

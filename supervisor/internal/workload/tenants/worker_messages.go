@@ -86,7 +86,7 @@ func decodeWorkerFatalError(payload []byte) error {
 	err = fmt.Errorf("worker cannot serve: %q: %q", truncateText(fatal.Reason, maxErrorTextBytes),
 		truncateText(fatal.Detail, maxErrorTextBytes))
 	if fatal.Reason == string(bulkhead.CodeLogDamaged) {
-		return bulkhead.NewError(bulkhead.CodeLogDamaged, bulkhead.CodeLogDamaged.Message()).WithCause(err)
+		return bulkhead.CodeLogDamaged.Err().WithCause(err)
 	}
 	return err
 }

@@ -5,7 +5,6 @@ package weights
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -56,7 +55,7 @@ func (s *Store) clone(ctx context.Context, from, dir string, w *manifest.Weights
 func checkAllFilesPresent(dir string, w *manifest.Weights) error {
 	for _, f := range w.Files {
 		if _, err := os.Stat(filepath.Join(dir, f.SHA256)); errors.Is(err, fs.ErrNotExist) {
-			return bulkhead.NewError(bulkhead.CodeWeightsMissing, fmt.Sprintf("%s is not on this node yet.", f.Name))
+			return bulkhead.CodeWeightsMissing.Errorf("File %q of the model is not on this node yet.", f.Name)
 		} else if err != nil {
 			return err
 		}
