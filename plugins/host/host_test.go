@@ -109,7 +109,7 @@ func TestInvalidPluginRepliesAreRejectedOrSanitized(t *testing.T) {
 		}
 	}
 	_, err := a.Request(t.Context(), call("error-kind"))
-	if e := bulkhead.AsError(err); e.Kind != bulkhead.Upstream || e.Message != "The provider failed." || e.Code != "plugin_error" {
+	if e := bulkhead.AsError(err); e.Kind != bulkhead.Upstream || e.Message != bulkhead.CodePluginError.Message() || e.Code != "plugin_error" {
 		t.Errorf("error: %+v", e)
 	}
 	if _, err := a.Response(t.Context(), call("no-failure"), &provider.UpstreamResponse{Status: 500, Body: nil}); bulkhead.AsError(err).Code != "plugin_error" {

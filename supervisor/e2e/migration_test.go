@@ -95,7 +95,7 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	got := test("dead", 1)
-	if !strings.HasPrefix(got, "connection and credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: the connection was refused.") {
+	if !strings.HasPrefix(got, "connection and credential FAIL\nqwen4: 502 upstream_unreachable (Provider ") || !strings.Contains(got, "was refused.") {
 		t.Errorf("unreachable provider: %s", got)
 	}
 	for name, c := range map[string]struct {
@@ -103,13 +103,13 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 		more   string
 		want   string
 	}{
-		"key": {httptest.NewServer(fixedResponse(401, `{"error":{"message":"sk-secret"}}`)),
-			", allow_private: true", "(The provider refused the gateway's credential.) Check the credential"},
+		"key": {httptest.NewServer(fixedResponse(401, `{"error":{"message":"Bad key sk-secret"}}`)),
+			", allow_private: true", `The provider responded: "401 Bad key [redacted]". Check the credential`},
 		"model": {httptest.NewServer(fixedResponse(404, `{}`)), ", allow_private: true", "Check the model name"},
 		"login": {httptest.NewServer(fixedResponse(200, `<html>`)), ", allow_private: true", "it may point to another service"},
 		"tls": {httptest.NewTLSServer(fixedResponse(200, `{}`)), ", allow_private: true",
-			"its certificate is signed by an unknown authority.) Check base_url"},
-		"private": {httptest.NewServer(fixedResponse(200, `{}`)), "", "its configuration does not allow its address.) Check base_url"},
+			"its certificate is signed by an unknown authority."},
+		"private": {httptest.NewServer(fixedResponse(200, `{}`)), "", "its address is not allowed"},
 	} {
 		t.Cleanup(c.server.Close)
 		n.apply("kind: Provider\nmetadata: {name: %s, tenant: fraud}\nspec: {preset: vllm, base_url: %q, models: [to-%[1]s]%[3]s}\n",

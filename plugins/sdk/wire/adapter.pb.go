@@ -758,16 +758,18 @@ func (x *Usage) GetMore() map[string]int64 {
 }
 
 type Failure struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
-	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	Retryable     bool                   `protobuf:"varint,4,opt,name=retryable,proto3" json:"retryable,omitempty"`
-	NotCharged    bool                   `protobuf:"varint,5,opt,name=not_charged,json=notCharged,proto3" json:"not_charged,omitempty"`
-	RetryAfterMs  int64                  `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
-	Param         string                 `protobuf:"bytes,7,opt,name=param,proto3" json:"param,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Kind            uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Code            string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	Message         string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Retryable       bool                   `protobuf:"varint,4,opt,name=retryable,proto3" json:"retryable,omitempty"`
+	NotCharged      bool                   `protobuf:"varint,5,opt,name=not_charged,json=notCharged,proto3" json:"not_charged,omitempty"`
+	RetryAfterMs    int64                  `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	Param           string                 `protobuf:"bytes,7,opt,name=param,proto3" json:"param,omitempty"`
+	ProviderMessage string                 `protobuf:"bytes,8,opt,name=provider_message,json=providerMessage,proto3" json:"provider_message,omitempty"`
+	ProviderCode    string                 `protobuf:"bytes,9,opt,name=provider_code,json=providerCode,proto3" json:"provider_code,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Failure) Reset() {
@@ -845,6 +847,20 @@ func (x *Failure) GetRetryAfterMs() int64 {
 func (x *Failure) GetParam() string {
 	if x != nil {
 		return x.Param
+	}
+	return ""
+}
+
+func (x *Failure) GetProviderMessage() string {
+	if x != nil {
+		return x.ProviderMessage
+	}
+	return ""
+}
+
+func (x *Failure) GetProviderCode() string {
+	if x != nil {
+		return x.ProviderCode
 	}
 	return ""
 }
@@ -1199,7 +1215,7 @@ const file_adapter_proto_rawDesc = "" +
 	"\x04more\x18\x06 \x03(\v2%.bulkhead.provider.v1.Usage.MoreEntryR\x04more\x1a7\n" +
 	"\tMoreEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xc6\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x96\x02\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x18\n" +
@@ -1208,7 +1224,9 @@ const file_adapter_proto_rawDesc = "" +
 	"\vnot_charged\x18\x05 \x01(\bR\n" +
 	"notCharged\x12$\n" +
 	"\x0eretry_after_ms\x18\x06 \x01(\x03R\fretryAfterMs\x12\x14\n" +
-	"\x05param\x18\a \x01(\tR\x05param\"T\n" +
+	"\x05param\x18\a \x01(\tR\x05param\x12)\n" +
+	"\x10provider_message\x18\b \x01(\tR\x0fproviderMessage\x12#\n" +
+	"\rprovider_code\x18\t \x01(\tR\fproviderCode\"T\n" +
 	"\n" +
 	"StreamPart\x12.\n" +
 	"\x04call\x18\x01 \x01(\v2\x1a.bulkhead.provider.v1.CallR\x04call\x12\x16\n" +

@@ -144,6 +144,7 @@ func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.
 			return err
 		case resp.Status != http.StatusOK:
 			advice := c.loggedProviderError(ctx, tr, resp) + cmp.Or(probe.adviceIfRejected, errorAdvice[resp.Code])
+			resp.Message = withoutRemedy(resp)
 			c.addFinding(team, "", probe.name, Failed, fmt.Sprintf("%s: %s%s", target.Model, resp, advice))
 			if probe.extraRequestJSONFields == "" {
 				return nil // If a basic request fails, the other probes cannot succeed.
@@ -156,6 +157,17 @@ func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.
 		}
 	}
 	return nil
+}
+
+// withoutRemedy returns the message of resp without the remedy for clients, which may be to ask for this very test, if
+// errorAdvice has better advice.
+func withoutRemedy(resp Response) string {
+	for _, spec := range bulkhead.InferenceCodes() {
+		if spec.Code == resp.Code && errorAdvice[resp.Code] != "" {
+			return strings.Replace(resp.Message, " "+spec.Remedy, "", 1)
+		}
+	}
+	return resp.Message
 }
 
 // removeObjects deletes temporary objects, even if ctx has been canceled.

@@ -143,7 +143,7 @@ func TestRequestIsRefusedIfItsModerationCallExceedsALimit(t *testing.T) {
 			},
 		})
 		resp := f.do(testRequest{body: chatBody})
-		if resp.errorCode() != wantCode || !strings.Contains(resp.body, "external check of the policy house") || calls.count() != 0 {
+		if resp.errorCode() != wantCode || !strings.Contains(resp.body, `external check of policy \"house\"`) || calls.count() != 0 {
 			t.Errorf("%d %s after %d upstream calls, want %s", resp.status, resp.body, calls.count(), wantCode)
 		}
 		if r := f.lastReceipt(1); r.Code != wantCode {

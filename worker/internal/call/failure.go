@@ -112,8 +112,7 @@ func (x *upstreamExchange) classifyError(ctx context.Context, err error) *attemp
 	case notSent:
 		f.err, f.retryable = x.unreachableError(err), true
 	case timedOut:
-		timeoutErr := bulkhead.CodeUpstreamTimeout.Errorf("Provider %q sent no data for %s.", x.target.spec.Provider, x.watchdog.idleTimeout)
-		f.err, f.outcome = timeoutErr.WithCause(err), bulkhead.TimedOut
+		f.err, f.outcome = x.timeoutError().WithCause(err), bulkhead.TimedOut
 		f.retryable = true
 	case isReported:
 		x.classifyProviderError(f, reported)
@@ -162,6 +161,11 @@ func (x *upstreamExchange) latencyError() *bulkhead.Error {
 	limit := x.watchdog.deadline.Sub(x.req.arrival).Round(time.Millisecond)
 	return bulkhead.CodeLatencyExceeded.Errorf("Provider %q took longer than the %s that the route or a policy allows.",
 		x.target.spec.Provider, limit)
+}
+
+// timeoutError returns the client error for a provider that has been idle for too long.
+func (x *upstreamExchange) timeoutError() *bulkhead.Error {
+	return bulkhead.CodeUpstreamTimeout.Errorf("Provider %q sent no data for %s.", x.target.spec.Provider, x.watchdog.idleTimeout)
 }
 
 // unreachableError returns the client error for a request that did not reach the provider.

@@ -37,16 +37,16 @@ func TestPolicyViolationIsRefusedBeforeAnyQuotaIsReserved(t *testing.T) {
 		"nothing": {func(*control.TenantConfig) {}, testRequest{}, "", ""},
 		"model": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("cheap", manifest.Policy{Models: []string{"fast"}})}
-		}, testRequest{}, "model_not_allowed", "policy cheap"},
+		}, testRequest{}, "model_not_allowed", `Policy \"cheap\"`},
 		"model of the tenant's own policy": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("wide", manifest.Policy{Models: []string{"solo"}}), {Name: "narrow", Tenant: "acme", Spec: manifest.Policy{Models: []string{"fast"}}}}
-		}, testRequest{}, "model_not_allowed", "policy acme/narrow"},
+		}, testRequest{}, "model_not_allowed", `Policy \"acme/narrow\"`},
 		"model in another environment": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("cheap", manifest.Policy{Models: []string{"fast"}, Environments: []string{"test"}})}
 		}, testRequest{}, "", ""},
 		"model in its environment": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("cheap", manifest.Policy{Models: []string{"fast"}, Environments: []string{"test"}})}
-		}, testRequest{key: "key_test"}, "model_not_allowed", "policy cheap"},
+		}, testRequest{key: "key_test"}, "model_not_allowed", `Policy \"cheap\"`},
 		"model in an environment of the policy's class": {func(cfg *control.TenantConfig) {
 			cfg.Projects["app"].Environments["live"] = manifest.Environment{Class: manifest.ClassProd}
 			cfg.Keys = append(cfg.Keys, control.Key{ID: "key_live", Project: "app", Env: "live", Account: "bot", Owner: "dev@acme.example"})
@@ -54,39 +54,39 @@ func TestPolicyViolationIsRefusedBeforeAnyQuotaIsReserved(t *testing.T) {
 		}, testRequest{key: "key_live"}, "model_not_allowed", "cheap"},
 		"two lists without a common model": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("a", manifest.Policy{Models: []string{"solo"}}), platformPolicy("b", manifest.Policy{Models: []string{"fast"}})}
-		}, testRequest{}, "model_not_allowed", "policy b"},
+		}, testRequest{}, "model_not_allowed", `Policy \"b\"`},
 		"endpoint": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("embed", manifest.Policy{Endpoints: []string{"embeddings"}})}
-		}, testRequest{}, "endpoint_not_allowed", "policy embed"},
+		}, testRequest{}, "endpoint_not_allowed", `Policy \"embed\"`},
 		"endpoint among them": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("talk", manifest.Policy{Endpoints: []string{"messages", "chat/completions"}})}
 		}, testRequest{}, "", ""},
 		"feature": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
-		}, testRequest{header: map[string]string{control.HeaderUser: "ann"}}, "missing_tag", "tag feature"},
+		}, testRequest{header: map[string]string{control.HeaderUser: "ann"}}, "missing_tag", `tag \"feature\"`},
 		"feature of blanks": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
-		}, testRequest{header: map[string]string{control.HeaderFeature: "   "}}, "missing_tag", "tag feature"},
+		}, testRequest{header: map[string]string{control.HeaderFeature: "   "}}, "missing_tag", `tag \"feature\"`},
 		"user of the environment": {func(cfg *control.TenantConfig) {
 			changeEnv(cfg, "prod", func(e *manifest.Environment) { e.RequiredTags = []string{"user"} })
-		}, testRequest{header: map[string]string{control.HeaderFeature: "search"}}, "missing_tag", "tag user"},
+		}, testRequest{header: map[string]string{control.HeaderFeature: "search"}}, "missing_tag", `tag \"user\"`},
 		"both tags are there": {func(cfg *control.TenantConfig) {
 			cfg.Policies = []control.Policy{platformPolicy("tags", manifest.Policy{RequiredTags: []string{"feature", "user"}})}
 		}, testRequest{header: both}, "", ""},
-		"no cost center":              {func(cfg *control.TenantConfig) { cfg.Tenant.CostCenter = "" }, testRequest{}, "missing_tag", "tag cost_center"},
+		"no cost center":              {func(cfg *control.TenantConfig) { cfg.Tenant.CostCenter = "" }, testRequest{}, "missing_tag", `tag \"cost_center\"`},
 		"cost center of the project":  {withProjectCostCenter, testRequest{}, "", ""},
-		"no owner":                    {func(cfg *control.TenantConfig) { cfg.Keys[0].Owner = "" }, testRequest{}, "missing_tag", "tag owner"},
-		"no service":                  {func(cfg *control.TenantConfig) { cfg.Accounts = nil }, testRequest{}, "missing_tag", "tag service"},
+		"no owner":                    {func(cfg *control.TenantConfig) { cfg.Keys[0].Owner = "" }, testRequest{}, "missing_tag", `tag \"owner\"`},
+		"no service":                  {func(cfg *control.TenantConfig) { cfg.Accounts = nil }, testRequest{}, "missing_tag", `tag \"service\"`},
 		"service of the key":          {func(cfg *control.TenantConfig) { cfg.Accounts = nil; cfg.Keys[0].Service = "bot" }, testRequest{}, "", ""},
-		"personal key in prod":        {func(cfg *control.TenantConfig) { cfg.Keys[0].Personal = true }, testRequest{}, "personal_key_not_allowed", "environment prod"},
+		"personal key in prod":        {func(cfg *control.TenantConfig) { cfg.Keys[0].Personal = true }, testRequest{}, "personal_key_not_allowed", "app/prod"},
 		"personal key in test":        {func(cfg *control.TenantConfig) { cfg.Keys[1].Personal = true }, testRequest{key: "key_test"}, "", ""},
 		"personal key, and no policy": {withPersonalTestKey(nil), testRequest{key: "key_test"}, "", ""},
 		"personal key against a policy": {withPersonalTestKey(&manifest.Policy{PersonalKeys: new(false)}),
-			testRequest{key: "key_test"}, "personal_key_not_allowed", "environment test"},
+			testRequest{key: "key_test"}, "personal_key_not_allowed", "app/test"},
 		"personal key, and a policy that allows nothing": {func(cfg *control.TenantConfig) {
 			cfg.Keys[0].Personal = true
 			cfg.Policies = []control.Policy{platformPolicy("x", manifest.Policy{PersonalKeys: new(true)})}
-		}, testRequest{}, "personal_key_not_allowed", "environment prod"},
+		}, testRequest{}, "personal_key_not_allowed", "app/prod"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var asked requestRecorder
@@ -261,7 +261,7 @@ func TestPromptOverPolicyMaximumIsRefusedAsContextLengthError(t *testing.T) {
 		t.Errorf("a short prompt: %d %s", resp.status, resp.body)
 	}
 	resp := f.do(testRequest{body: body(1000)})
-	if resp.status != 400 || resp.errorCode() != "context_length_exceeded" || !strings.Contains(resp.body, "policy short allows 100") || asked.count() != 1 {
+	if resp.status != 400 || resp.errorCode() != "context_length_exceeded" || !strings.Contains(resp.body, `policy \"short\" allows 100`) || asked.count() != 1 {
 		t.Errorf("a long prompt: %d %s, sent %d", resp.status, resp.body, asked.count())
 	}
 	if r := f.lastReceipt(2); r.Cost != 0 || r.Usage.Total() != 0 {

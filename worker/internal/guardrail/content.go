@@ -33,7 +33,8 @@ func CheckContent(req Request, session *pii.Session, send SendCheck) (Report, er
 
 	for _, p := range policies {
 		if allowed := p.Spec.Languages; len(allowed) > 0 && hasDisallowedLanguage(req, allowed) {
-			return report, bulkhead.CodeContentBlocked.Errorf("Policy %q allows only these languages: %s.", p.ID(), strings.Join(allowed, ", "))
+			languages := strings.Join(allowed, ", ")
+			return report, bulkhead.CodeContentBlocked.Errorf("Policy %q allows only these languages: %s.", p.ID(), languages)
 		}
 		if p.Spec.Check == nil {
 			continue

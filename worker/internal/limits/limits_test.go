@@ -198,21 +198,23 @@ func TestEstimatedPromptTokensAreReservedWhenUpperBoundExceedsLimit(t *testing.T
 }
 
 func TestRefusalMessageStatesLimitAndRemainingAmount(t *testing.T) {
+	const advice = " Send a smaller request, or ask for a higher limit."
 	for _, c := range []struct {
 		limits manifest.Limits
 		want   string
 	}{
 		{
 			manifest.Limits{TokensPerMinute: new(int64(19))},
-			`Tokens-per-minute limit of 19 exceeded for tenant "acme". The request may need 20, with 19 remaining.`,
+			`Tokens-per-minute limit of 19 exceeded for tenant "acme". The request may need 20, with 19 remaining.` + advice,
 		},
 		{
 			manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(20))}},
-			`Daily budget of 0.00000000002 USD exceeded for tenant "acme". The request may need 0.00000000003, with 0.00000000002 remaining.`,
+			`Daily budget of 0.00000000002 USD exceeded for tenant "acme". ` +
+				"The request may need 0.00000000003 USD, with 0.00000000002 USD remaining." + advice,
 		},
 		{
 			manifest.Limits{Monthly: &manifest.Window{Requests: new(int64(0))}},
-			`Monthly request limit of 0 exceeded for tenant "acme".`,
+			`Monthly request limit of 0 exceeded for tenant "acme". Ask for a higher limit.`,
 		},
 	} {
 		if e := reserveAndSettle(t, newLimiter(t, &c.limits), newRequest(t0, 10, 10)); e == nil || e.Message != c.want {

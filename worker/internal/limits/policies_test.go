@@ -126,8 +126,8 @@ func TestEnvironmentsSharingPolicyBudgetUseItUpWithoutExceedingIt(t *testing.T) 
 		v := l.Reserve(limits.Request{Scope: limits.Scope{Project: "p", Env: "test", Account: "a"}, InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now})
 		if v.Reservation == nil {
 			want := `Daily budget of 0.0000000007 USD exceeded for policy "spend". ` +
-				"The request may need 0.00000000001, with 0.00 remaining. " +
-				"The limit resets at " + now.UTC().AddDate(0, 0, 1).Format(time.DateOnly) + "T00:00:00Z."
+				"The request may need 0.00000000001 USD, with 0.00 USD remaining. " +
+				"It resets at 00:00 UTC on " + now.UTC().AddDate(0, 0, 1).Format(time.DateOnly) + "."
 			if v.Refusal == nil || v.Refusal.Code != "daily_cost_exceeded" || v.Refusal.Message != want {
 				t.Errorf("refused with %v", v.Refusal)
 			}
@@ -226,7 +226,7 @@ func TestLimitOfTemporaryPolicyRefusesRequestsUntilPolicyExpires(t *testing.T) {
 			t.Fatal(err)
 		}
 		e := reserveAndSettle(t, l, newRequest(noon, 1, 1))
-		if e == nil || string(e.Code) != code || !strings.Contains(e.Limit, "until 2026-05-04T19:00:00Z") {
+		if e == nil || string(e.Code) != code || !strings.HasSuffix(e.Limit, ", reset=25200") {
 			t.Errorf("got %+v, want %s until the end", e, code)
 		}
 		const wantPrefix = "The tenant is blocked until 19:00 (UTC) because project web has used 95 % of its cost per day. "

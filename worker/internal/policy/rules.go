@@ -164,7 +164,8 @@ func (v *View) CheckSender(key *control.Key, feature, user string) error {
 			value, hint = strings.TrimSpace(user), "send the header "+control.HeaderUser+"."
 		}
 		if value == "" {
-			return bulkhead.NewError(bulkhead.CodeMissingTag, fmt.Sprintf("The request lacks the required tag %q: %s", tag, hint)).WithParam(tag)
+			message := fmt.Sprintf("The request lacks the required tag %q: %s", tag, hint)
+			return bulkhead.NewError(bulkhead.CodeMissingTag, message).WithParam(tag)
 		}
 	}
 	return nil

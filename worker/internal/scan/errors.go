@@ -49,8 +49,8 @@ func errAmbiguousKey(key []byte) *bulkhead.Error {
 
 func errUpstreamOverride(key []byte) *bulkhead.Error {
 	name := printableKey(key)
-	return bulkhead.CodeUnknownParameter.Errorf("Field %q is not allowed, because a request cannot choose the upstream address or credential.",
-		name).WithParam(name)
+	return bulkhead.CodeUnknownParameter.Errorf("Field %q is not allowed: a request cannot choose the upstream or its credential.", name).
+		WithParam(name)
 }
 
 func errInvalidValue(param, must string) *bulkhead.Error {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -91,7 +92,7 @@ func TestExactlyOneValidCredentialIsRequired(t *testing.T) {
 			checkResponseHasRequestID(t, res, body)
 			if row.status == 401 {
 				id := res.Header.Get("X-Request-Id")
-				want := `{"error":{"message":"The API key is missing or not valid.","type":"authentication_error",` +
+				want := `{"error":{"message":` + strconv.Quote(bulkhead.CodeInvalidAPIKey.Message()) + `,"type":"authentication_error",` +
 					`"param":null,"code":"invalid_api_key","request_id":"` + id + "\"}}\n"
 				if body != want {
 					t.Errorf("401 differs: %s", body)
