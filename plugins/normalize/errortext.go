@@ -63,7 +63,9 @@ func (t *errorText) addValue(raw []byte, depth int) {
 		})
 	case '"':
 		message, _ := rawjson.String(raw)
-		if nested := bytes.TrimSpace([]byte(message)); bytes.IndexAny(nested, "{[") == 0 && json.Valid(nested) {
+		nested := bytes.TrimSpace([]byte(message))
+		isNestedJSON := bytes.IndexAny(nested, "{[") == 0 && json.Valid(nested)
+		if isNestedJSON {
 			t.addValue(nested, depth+1) // proxies quote their upstream's error
 			return
 		}
@@ -136,7 +138,7 @@ func codeName(raw []byte) string {
 // FastAPI serves vLLM, SGLang and Mistral.
 func fastAPILocation(list []byte) string {
 	var path strings.Builder
-	_ = rawjson.EachElement(list, func(element []byte) bool { // anything but an array is no location
+	_ = rawjson.EachElement(list, func(element []byte) bool { // a value that is not an array yields ""
 		name, isString := rawjson.String(element)
 		switch {
 		case !isString:

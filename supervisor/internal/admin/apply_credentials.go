@@ -15,8 +15,8 @@ import (
 )
 
 // sealPlaintextCredentials returns a copy of objects in which every credential that was sent in plain text is
-// encrypted, as the CLI would have sent it. It rejects such a credential if it was exposed on the network, so that
-// the client is corrected before it exposes more.
+// encrypted, as the CLI would have sent it. It rejects such a credential if it arrived over an insecure connection,
+// so that the user corrects the client before it exposes further credentials.
 func (h *objectHandlers) sealPlaintextCredentials(caller *authz.Caller, objects []manifest.Object) ([]manifest.Object, error) {
 	objects = slices.Clone(objects)
 	for i, object := range objects {

@@ -18,9 +18,6 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// tokensPerListedPrice is the number of tokens that the prices in a list of models refer to.
-const tokensPerListedPrice = 1_000_000
-
 // availableModelHandlers serves the list of the models that clients can call.
 type availableModelHandlers struct{ *handlerBase }
 
@@ -104,9 +101,9 @@ func setModelPrice(model *wire.AvailableModel, price *control.Price) {
 	// A token price of 0 would make a model that is priced per second or per image look free.
 	hasTokenPrices := price.Rates.MaxRate(bulkhead.PromptTokens) > 0 || price.Rates.MaxRate(bulkhead.GeneratedTokens) > 0
 	if hasTokenPrices || len(model.UnitPrices) == 0 {
-		model.Input = new(price.Rates[bulkhead.ClassInput].Times(tokensPerListedPrice))
-		model.Output = new(price.Rates[bulkhead.ClassOutput].Times(tokensPerListedPrice))
-		model.CacheRead = new(price.Rates[bulkhead.ClassCacheRead].Times(tokensPerListedPrice))
+		model.Input = new(price.Rates[bulkhead.ClassInput].Times(pricing.TokensPerQuote))
+		model.Output = new(price.Rates[bulkhead.ClassOutput].Times(pricing.TokensPerQuote))
+		model.CacheRead = new(price.Rates[bulkhead.ClassCacheRead].Times(pricing.TokensPerQuote))
 	}
 }
 
@@ -141,5 +138,6 @@ func (a modelAccess) allows(model string) bool {
 		return manifest.MatchesModel(entry, model) || manifest.MatchesModel(model, entry)
 	}
 	forbids := func(allowlist []string) bool { return len(allowlist) > 0 && !slices.ContainsFunc(allowlist, overlaps) }
-	return len(a) == 0 || slices.ContainsFunc(a, func(allowlists [][]string) bool { return !slices.ContainsFunc(allowlists, forbids) })
+	environmentAllows := func(allowlists [][]string) bool { return !slices.ContainsFunc(allowlists, forbids) }
+	return len(a) == 0 || slices.ContainsFunc(a, environmentAllows)
 }

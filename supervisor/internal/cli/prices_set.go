@@ -64,8 +64,8 @@ func (e *priceEdit) load(ctx context.Context) (err error) {
 	return nil
 }
 
-// isOfModel reports whether a price is one of the edited model.
-func (e *priceEdit) isOfModel(price manifest.Price) bool {
+// isForEditedModel reports whether price belongs to the provider and model that are being edited.
+func (e *priceEdit) isForEditedModel(price manifest.Price) bool {
 	return price.Provider == e.provider && price.Model == e.model
 }
 
@@ -145,7 +145,7 @@ func (e *priceEdit) set(cmd *cobra.Command, conditions manifest.Price) error {
 	i := slices.IndexFunc(book.Prices, func(price manifest.Price) bool {
 		from, until, _ := price.Validity() // Stored prices are valid.
 		isCurrent := from <= now && now < until
-		return e.isOfModel(price) && price.Tier == conditions.Tier && price.Above == conditions.Above && isCurrent
+		return e.isForEditedModel(price) && price.Tier == conditions.Tier && price.Above == conditions.Above && isCurrent
 	})
 	if i < 0 {
 		if err := requireFlags(cmd, "input", "output"); err != nil {
@@ -227,8 +227,8 @@ func (e *priceEdit) unset(ctx context.Context) error {
 
 	var changed []manifest.Object
 	for _, object := range e.books {
-		if book := object.Spec.(*manifest.PriceBook); slices.ContainsFunc(book.Prices, e.isOfModel) {
-			book.Prices = slices.DeleteFunc(book.Prices, e.isOfModel)
+		if book := object.Spec.(*manifest.PriceBook); slices.ContainsFunc(book.Prices, e.isForEditedModel) {
+			book.Prices = slices.DeleteFunc(book.Prices, e.isForEditedModel)
 			changed = append(changed, object)
 		}
 	}

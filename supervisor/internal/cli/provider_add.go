@@ -27,7 +27,7 @@ import (
 
 const (
 	// maxModelsWithContextRoutes is the largest number of discovered models for which routes record the context window.
-	// A server with more is a vendor's or an aggregator's, whose routes would bury the operator's own.
+	// A server with more belongs to a vendor or an aggregator, and a route for each model would clutter the list of routes.
 	maxModelsWithContextRoutes = 16
 
 	hostLookupTimeout = 5 * time.Second
@@ -112,7 +112,9 @@ func (p *providerAddition) run(cmd *cobra.Command) error {
 	if err := p.sealCredential(ctx, api); err != nil {
 		return err
 	}
-	before, _ := api.ListAvailableModels(ctx, string(p.ref.Tenant)) // Apply reports an unknown tenant or a lack of permission.
+
+	// The error is ignored here, because apply reports an unknown tenant or a missing permission.
+	before, _ := api.ListAvailableModels(ctx, string(p.ref.Tenant))
 	result, err := applyIfAccepted(ctx, api, objects, p.dryRun, p.rejectUnrequestedChanges)
 	if err != nil {
 		return err
@@ -140,7 +142,9 @@ func (p *providerAddition) buildObjects(cmd *cobra.Command) ([]manifest.Object, 
 	}
 	hasCatalog := len(providers.KnownModels(p.spec.Preset)) > 0
 	if isPrivate && p.spec.Credential == nil && !hasCatalog {
-		p.spec.Free = p.spec.Free || !cmd.Flags().Changed("free")
+		if !cmd.Flags().Changed("free") {
+			p.spec.Free = true
+		}
 		if p.spec.Free {
 			p.spec.Hosting = manifest.HostingOwn
 		}
@@ -172,8 +176,8 @@ func (p *providerAddition) applyPreset() {
 	}
 }
 
-// envVarName matches the names of environment variables.
-var envVarName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+// envVarNamePattern matches the names of environment variables.
+var envVarNamePattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // checkFlags checks the combination of flags, and reports all that are missing at once.
 func (p *providerAddition) checkFlags(cmd *cobra.Command) error {
@@ -184,7 +188,7 @@ func (p *providerAddition) checkFlags(cmd *cobra.Command) error {
 	// --key-env $VARIABLE passes the secret itself, which must reach neither an error message nor a manifest.
 	name := p.credential.Env
 	looksLikeSecret := name != strings.ToUpper(name) && p.streams.Getenv(name) == ""
-	if name != "" && (looksLikeSecret || !envVarName.MatchString(name)) {
+	if name != "" && (looksLikeSecret || !envVarNamePattern.MatchString(name)) {
 		return usageErrorf("--key-env: expected the name of an environment variable that is set, such as OPENAI_API_KEY without $")
 	}
 

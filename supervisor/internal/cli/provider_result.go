@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
@@ -57,7 +58,7 @@ func (p *providerAddition) printResult(ctx context.Context, api *client.Client, 
 }
 
 // routingWarnings warns about the model names that the provider has taken over from another provider, and about those
-// that it offers in vain because another takes precedence.
+// that it offers but does not serve, because another provider takes precedence.
 func (p *providerAddition) routingWarnings(before, after []wire.AvailableModel) []string {
 	isServed := func(models []wire.AvailableModel, name string, byThisProvider bool) bool {
 		return slices.ContainsFunc(models, func(m wire.AvailableModel) bool {
@@ -104,7 +105,9 @@ func (p *providerAddition) describeResult(added *addedProvider) string {
 	example := cmp.Or(exampleModel(added.Models), added.Models[0].Model)
 	shown := slices.Clone(added.Models)
 	i := slices.IndexFunc(shown, func(m wire.AvailableModel) bool { return m.Model == example })
-	shown = slices.Insert(slices.Delete(shown, i, i+1), 0, added.Models[i])
+	shown = slices.Delete(shown, i, i+1)
+	shown = slices.Insert(shown, 0, added.Models[i])
+
 	table := modelSummaryTable(shown[:min(len(shown), maxModelsInSummary)])
 	text.WriteString("\n")
 	_ = table.WriteText(&text) // Writing to a strings.Builder cannot fail.
@@ -134,7 +137,7 @@ func (p *providerAddition) describePrices(added *addedProvider, tenantFlag strin
 		if isUnpriced(m) {
 			unpriced = append(unpriced, m.UpstreamModel)
 		}
-		usesCatalog = usesCatalog || strings.HasPrefix(m.PriceSource, "catalog@")
+		usesCatalog = usesCatalog || strings.HasPrefix(m.PriceSource, manifest.CatalogPriceBook+"@")
 	}
 
 	switch {
@@ -194,7 +197,7 @@ func exampleModel(models []wire.AvailableModel) string {
 	return slices.MinFunc(candidates, func(a, b wire.AvailableModel) int { return cmp.Compare(rank(a), rank(b)) }).Model
 }
 
-// abbreviateList joins a list that is not empty, and replaces all but its first names with their number.
+// abbreviateList joins names, which must not be empty. It shortens a long list, as in "a, b, c, d, e and 7 more".
 func abbreviateList(names []string) string {
 	const maxNames = 5
 	if len(names) > maxNames+1 {

@@ -28,7 +28,7 @@ type statusReport struct {
 
 	Tenants   []string        `json:"tenants"`
 	Providers []string        `json:"providers"` // a tenant's own are TENANT/NAME
-	Models    int             `json:"models"`    // number of model names that the platform, or the caller's only tenant, offers
+	Models    int             `json:"models"`    // number of model names that the platform, or the caller's first tenant, offers
 	Today     []wire.Spending `json:"today"`     // one entry per currency
 	Alerts    []wire.Alert    `json:"alerts"`    // today's unacknowledged alerts, newest first
 }

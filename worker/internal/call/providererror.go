@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/redaction"
 )
 
-// The maximum lengths of a provider's words, in bytes.
+// The maximum lengths of the parts of a provider's error, in bytes.
 const (
 	maxClientProviderMessageBytes = 2048
 	maxLoggedProviderMessageBytes = 1024
@@ -30,14 +30,14 @@ type providerError struct {
 	status  int
 }
 
-// Error returns a description without the provider's words, which must not reach the node's log.
+// Error returns a description without the provider's message, which must not reach the node's log.
 func (e *providerError) Error() string {
 	return fmt.Sprintf("provider responded with status %d", e.status)
 }
 
 // concernsRequest reports whether the error says what is wrong with the request, rather than with the operator's account
 // or the provider itself. Only then may the client read the provider's message. The status alone does not tell, because
-// some providers report an invalid credential or an empty account with status 400.
+// some providers report an invalid credential or an exhausted balance with status 400.
 func (e *providerError) concernsRequest() bool {
 	switch e.status {
 	case http.StatusUnauthorized, http.StatusPaymentRequired, http.StatusForbidden, http.StatusTooManyRequests:
@@ -59,20 +59,20 @@ func (x *upstreamExchange) describeProviderError(e *providerError) (clientErr *b
 	req, name := x.req, x.target.spec.Provider
 	message := req.configView.Masker(req.key).Redact(x.redact(e.failure.ProviderMessage).String(), "")
 	message = redaction.Truncate(message, maxClientProviderMessageBytes)
-	code := x.keepIfHarmless(e.failure.ProviderCode, maxProviderCodeBytes)
+	code := x.keepIfNotSensitive(e.failure.ProviderCode, maxProviderCodeBytes)
 	logText = req.providerErrorForLog(e.status, x.redact(joinNonEmpty(code, e.failure.ProviderMessage)))
 
 	clientErr = e.failure.ClientError()
-	if x.isUnknownModelOfClient(e) {
+	if x.isClientChosenModelNotFound(e) {
 		clientErr = policy.ModelNotFound(req.body.summary.Model)
 	}
 	clientErr.Err = e
-	clientErr.Param = x.keepIfHarmless(clientErr.Param, maxProviderParamBytes)
+	clientErr.Param = x.keepIfNotSensitive(clientErr.Param, maxProviderParamBytes)
 	if e.concernsRequest() {
 		clientErr.ProviderCode = code
 	}
 
-	// The provider's words always follow its name, so that they cannot be mistaken for the gateway's.
+	// The provider's message always follows its name, so that it cannot be mistaken for the gateway's.
 	switch {
 	case message == "" || !e.concernsRequest():
 		clientErr.Message += " " + x.describeHiddenError(e, logText != "" && message != "")
@@ -97,19 +97,19 @@ func (x *upstreamExchange) describeHiddenError(e *providerError, isLogged bool) 
 	return sentence + "."
 }
 
-// isUnknownModelOfClient reports whether the provider lacks a model that the client chose through a wildcard route. With
-// any other route, a missing model is the operator's mistake.
-func (x *upstreamExchange) isUnknownModelOfClient(e *providerError) bool {
+// isClientChosenModelNotFound reports whether the provider lacks a model that the client chose through a wildcard route.
+// With any other route, a missing model is the operator's mistake.
+func (x *upstreamExchange) isClientChosenModelNotFound(e *providerError) bool {
 	t := x.target
-	chosenByClient := t.routing.Model != t.spec.Model // the former still has the wildcard
+	chosenByClient := t.routing.Model != t.spec.Model // routing.Model still contains the wildcard
 	return e.failure.Code == bulkhead.CodeUpstreamNotFound && chosenByClient && strings.Contains(e.failure.ProviderMessage, t.spec.Model)
 }
 
-// redact returns a provider's words with everything hidden that the client must not learn.
-func (x *upstreamExchange) redact(words string) *redaction.Text {
+// redact returns a text from a provider with everything hidden that the client must not learn.
+func (x *upstreamExchange) redact(providerText string) *redaction.Text {
 	req := x.req
-	text := redaction.NewText(words)
-	if words == "" {
+	text := redaction.NewText(providerText)
+	if providerText == "" {
 		return text
 	}
 
@@ -131,8 +131,8 @@ func (x *upstreamExchange) redact(words string) *redaction.Text {
 	return text
 }
 
-// keepIfHarmless returns a provider's error code or parameter name, or "" if it is too long or would be redacted.
-func (x *upstreamExchange) keepIfHarmless(name string, maxBytes int) string {
+// keepIfNotSensitive returns a provider's error code or parameter name, or "" if it is too long or would be redacted.
+func (x *upstreamExchange) keepIfNotSensitive(name string, maxBytes int) string {
 	if len(name) > maxBytes || x.redact(name).String() != name {
 		return ""
 	}

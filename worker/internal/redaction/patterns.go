@@ -95,6 +95,7 @@ func isIPAddress(value string) bool {
 // isNotSchemaPath reports whether a dotted name is not a path in a JSON schema, such as "parameters.properties.app".
 func isNotSchemaPath(value string) bool { return !strings.Contains(value, "properties.") }
 
+// isNotWord reports whether value, which must not be empty, has anything but lowercase letters after its first byte.
 func isNotWord(value string) bool { return strings.Trim(value[1:], "abcdefghijklmnopqrstuvwxyz") != "" }
 
 func hasDigit(value string) bool { return strings.ContainsAny(value, "0123456789") }
@@ -134,7 +135,7 @@ func looksRandom(value string) bool {
 	return changes*100 >= len(value)*28
 }
 
-// characterClass divides the ASCII letters and digits from each other and from all other bytes.
+// characterClass classifies a byte as an ASCII lowercase letter, uppercase letter, digit, or anything else.
 type characterClass uint8
 
 const (

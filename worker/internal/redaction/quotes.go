@@ -61,8 +61,8 @@ var quotedPhrasePattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\B"[^"]*(?:"|$)|\B'(?:[^']|\b'\b)*(?:'|$)`)
 })
 
-// HideQuotedPhrases hides everything between quotation marks that has more than one word. It replaces HideQuotesOf if
-// the source is no longer available.
+// HideQuotedPhrases hides each quoted text that has more than one word. Use it instead of HideQuotesOf if the source
+// is no longer available.
 func (t *Text) HideQuotedPhrases() {
 	for _, match := range quotedPhrasePattern().FindAllStringIndex(t.decoded, -1) {
 		if strings.Contains(t.decoded[match[0]:match[1]], " ") {

@@ -3,8 +3,8 @@
 //
 // A client controls part of the message, because providers quote invalid values. It could therefore submit guesses
 // and watch which of them are redacted. No rule lets it recover a credential that way: a credential is recognized only
-// as a whole or by blocks at fixed offsets, so a correct guess does not help with the next one, and all other rules
-// depend on the form of the text alone.
+// as a whole or by blocks at fixed offsets, so a correct guess does not help with the next one. Names are recognized
+// only as a whole, and patterns by their form. HideQuotesOf gives no such guarantee, because it matches at any offset.
 package redaction
 
 import (
@@ -31,8 +31,8 @@ type Text struct {
 }
 
 // NewText returns a Text for message. It replaces invalid UTF-8, drops control and invisible characters, and turns
-// each run of whitespace into one space. The work of all methods is proportional to len(message), which the caller
-// must bound.
+// each run of whitespace into one space. The work of each method grows with len(message), which the caller must
+// bound.
 func NewText(message string) *Text {
 	printable := strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) || unicode.IsPrint(r) {

@@ -19,7 +19,7 @@ type Plan struct {
 	before, after *Resolver
 	changed       []manifest.Ref
 	now           time.Time
-	uses          []modelUse // in the state after the change
+	uses          []modelUse // the callable models after the change
 	lost          modelSets  // callable models that lose their price
 }
 
@@ -78,11 +78,11 @@ func (p *Plan) findLostPrices(use *modelUse) {
 		}
 	}
 
-	isNotOver := func(price control.Price) bool { return validUntil(price) > p.now.UnixMilli() }
+	isCurrentOrFuture := func(price control.Price) bool { return validUntil(price) > p.now.UnixMilli() }
 	for _, model := range models {
 		oldPrices := slices.Concat(before[model], before[control.AnyModel])
 		newPrices := slices.Concat(after[model], after[control.AnyModel])
-		if slices.ContainsFunc(uncovered(oldPrices, newPrices), isNotOver) {
+		if slices.ContainsFunc(uncovered(oldPrices, newPrices), isCurrentOrFuture) {
 			p.lost.add(use.provider, model)
 		}
 	}
@@ -124,8 +124,8 @@ func (p *Plan) Changes() []manifest.Change {
 			change := manifest.Change{
 				Ref:   book,
 				Field: manifest.PriceField(model.provider, model.model),
-				Old:   joinMissing(oldPrices[model], newPrices[model]),
-				New:   joinMissing(newPrices[model], oldPrices[model]),
+				Old:   joinDifference(oldPrices[model], newPrices[model]),
+				New:   joinDifference(newPrices[model], oldPrices[model]),
 			}
 			switch {
 			case len(newPrices[model]) == 0:
@@ -201,8 +201,8 @@ func describePriceBook(view *state.View, ref manifest.Ref) map[providerModel][]s
 	return entries
 }
 
-// joinMissing joins the elements of entries that others does not contain.
-func joinMissing(entries, others []string) string {
+// joinDifference joins the elements of entries that others does not contain.
+func joinDifference(entries, others []string) string {
 	missing := slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return slices.Contains(others, entry) })
 	return strings.Join(missing, " | ")
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 )
 
-// modelUse says that an object makes a provider's model callable.
+// modelUse records that an object makes a provider's model callable.
 type modelUse struct {
-	by       manifest.Ref // a Provider that offers the model, a Route, or a Policy with a guardrail service
+	referrer manifest.Ref // a Provider that offers the model, a Route, or a Policy with a guardrail service
 	provider manifest.Ref
 	model    string
 	wildcard bool // the first "*" in model stands for any text
@@ -38,14 +38,15 @@ func (r *Resolver) modelUses() []modelUse {
 		}
 		if spec, ok := provider.Spec.(*manifest.Provider); ok {
 			for _, model := range providers.OfferedModels(spec) {
-				uses = append(uses, modelUse{by: provider.Ref, provider: provider.Ref, model: model, implied: spec.OffersPresetModels()})
+				use := modelUse{referrer: provider.Ref, provider: provider.Ref, model: model, implied: spec.OffersPresetModels()}
+				uses = append(uses, use)
 			}
 		}
 	}
 
 	for _, route := range r.view.Objects(manifest.KindRoute) {
 		for _, target := range route.Spec.(*manifest.Route).Targets {
-			use := modelUse{by: route.Ref, provider: r.FindProvider(route.Tenant, target.Provider), model: target.Model}
+			use := modelUse{referrer: route.Ref, provider: r.FindProvider(route.Tenant, target.Provider), model: target.Model}
 			use.wildcard = strings.HasSuffix(route.Name, "*") && strings.Contains(target.Model, "*")
 			uses = append(uses, use)
 			if route.Tenant != platform {
@@ -61,7 +62,8 @@ func (r *Resolver) modelUses() []modelUse {
 
 	for _, policy := range r.view.Objects(manifest.KindPolicy) {
 		if check := policy.Spec.(*manifest.Policy).Check; check != nil {
-			uses = append(uses, modelUse{by: policy.Ref, provider: r.FindProvider(policy.Tenant, check.Provider), model: check.ModelName()})
+			provider := r.FindProvider(policy.Tenant, check.Provider)
+			uses = append(uses, modelUse{referrer: policy.Ref, provider: provider, model: check.ModelName()})
 		}
 	}
 	return uses
@@ -77,7 +79,7 @@ func (r *Resolver) allProviders() []manifest.Object {
 func (r *Resolver) Providers(tenant bulkhead.TenantID) []manifest.Ref {
 	callable := map[manifest.Ref]bool{}
 	for _, use := range r.modelUses() {
-		isVisible := use.by.Tenant == platform || use.by.Tenant == tenant
+		isVisible := use.referrer.Tenant == platform || use.referrer.Tenant == tenant
 		if isVisible && use.provider == r.FindProvider(tenant, use.provider.Name) {
 			callable[use.provider] = true
 		}

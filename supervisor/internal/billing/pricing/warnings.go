@@ -22,24 +22,27 @@ func (p *Plan) Warnings(selected func(manifest.Ref) bool) []string {
 	unpriced, pricedInOtherCurrency := modelSets{}, modelSets{}
 	for _, use := range p.uses {
 		isLost := p.lost[use.provider][use.model]
-		isRelevant := isLost || selected(use.by)
-		if !isRelevant || use.wildcard || p.after.Prices(use.provider).Standard(use.model, p.now) != nil {
+		isRelevant := isLost || selected(use.referrer)
+		if !isRelevant || use.wildcard {
+			continue
+		}
+		if price := p.after.Prices(use.provider).Standard(use.model, p.now); price != nil {
 			continue
 		}
 
 		preset, _ := p.after.defaults(use.provider)
 		catalogModel, _ := providers.FindModel(preset, use.model)
-		isNamed := isLost || !use.implied
+		needsPrice := isLost || !use.implied
 		switch {
 		case len(catalogModel.Prices) > 0 && p.after.currency != CatalogCurrency:
 			pricedInOtherCurrency.add(use.provider, use.model)
-		case isNamed && budgetApplies(budgets, &use):
+		case needsPrice && budgetApplies(budgets, &use):
 			unpriced.add(use.provider, use.model)
 		}
 	}
 
 	return slices.Concat(
-		p.warnAboutPriceBookCurrencies(selected),
+		p.priceBookCurrencyWarnings(selected),
 		pricedInOtherCurrency.describe(func(provider manifest.Ref, models []string) string {
 			return fmt.Sprintf(`%s: no price for %s, because the catalog is in %s and the billing currency is %s; `+
 				`set prices with "bulkhead prices set"`, provider, listModels(models), CatalogCurrency, p.after.currency)
@@ -51,9 +54,9 @@ func (p *Plan) Warnings(selected func(manifest.Ref) bool) []string {
 	)
 }
 
-// warnAboutPriceBookCurrencies returns a warning for each price book that is not in the billing currency, if it is
+// priceBookCurrencyWarnings returns a warning for each price book that is not in the billing currency, if it is
 // selected or the billing currency changes.
-func (p *Plan) warnAboutPriceBookCurrencies(selected func(manifest.Ref) bool) []string {
+func (p *Plan) priceBookCurrencyWarnings(selected func(manifest.Ref) bool) []string {
 	var warnings []string
 	for _, object := range p.after.view.Objects(manifest.KindPriceBook) {
 		currency := object.Spec.(*manifest.PriceBook).Currency
@@ -73,8 +76,8 @@ func budgetApplies(budgets map[bulkhead.TenantID]bool, use *modelUse) bool {
 		return true
 	case use.provider.Tenant != platform:
 		return budgets[use.provider.Tenant]
-	case use.by.Tenant != platform:
-		return budgets[use.by.Tenant]
+	case use.referrer.Tenant != platform:
+		return budgets[use.referrer.Tenant]
 	default:
 		return len(budgets) > 0
 	}

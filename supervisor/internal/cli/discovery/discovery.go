@@ -57,7 +57,11 @@ func ListModels(ctx context.Context, baseURL, apiKey string) ([]Model, error) {
 
 	// Together AI returns the list without the enclosing object.
 	var list struct{ Data []listedModel }
-	if json.Unmarshal(body, &list) != nil && json.Unmarshal(body, &list.Data) != nil {
+	err = json.Unmarshal(body, &list)
+	if err != nil {
+		err = json.Unmarshal(body, &list.Data)
+	}
+	if err != nil {
 		return nil, errors.New("the response is not a list of models; check --base-url, which usually ends in /v1")
 	}
 
@@ -128,9 +132,10 @@ func adviceFor(status int) string {
 // the extension .gguf. Names such as llama3.2:3b and Qwen/Qwen3-8B stay as they are.
 func clientName(id string) string {
 	name := strings.ReplaceAll(id, `\`, "/")
-	isAbsoluteOrRelativePath := strings.IndexAny(name, "/.~") == 0 || name != id
+	isWindowsPath := strings.Contains(id, `\`)
+	isUnixPath := strings.IndexAny(name, "/.~") == 0
 	isFileInDirectory := strings.HasSuffix(name, ".gguf") && strings.Contains(name, "/")
-	if isAbsoluteOrRelativePath || isFileInDirectory {
+	if isWindowsPath || isUnixPath || isFileInDirectory {
 		name = strings.TrimSuffix(path.Base(name), ".gguf")
 	}
 	return strings.TrimSpace(strings.NewReplacer(`"`, "", "<", "", ">", "").Replace(name))

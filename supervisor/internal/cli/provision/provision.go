@@ -1,8 +1,8 @@
 // Package provision implements `bulkhead config init`, which writes everything that the nodes of a new
 // cluster need: configuration files, TLS certificates, the cluster key and the admin token.
 //
-// The output directory holds the originals, and one subdirectory for each node, which is complete by
-// itself and is copied to that node. Existing files are kept, so running the command again adds a node
+// The output directory holds the shared secrets, and one self-contained subdirectory for each node,
+// which is copied to that node. Existing files are kept, so running the command again adds a node
 // or replaces a deleted certificate without touching anything else.
 //
 // The certificates are for clients of the inference and admin ports. Traffic between nodes uses the
@@ -39,6 +39,13 @@ const (
 	configFile     = "server.yaml"
 	certFile       = "tls.crt"
 	keyFile        = "tls.key"
+)
+
+// The ports on which each node listens. They must match server.yaml.tmpl.
+const (
+	inferencePort = "8080"
+	adminPort     = "8081"
+	clusterPort   = "8082"
 )
 
 const (
@@ -174,13 +181,13 @@ func (w *writer) renderConfig(node Node) ([]byte, error) {
 	var peers []string
 	for _, other := range w.Nodes {
 		if other != node {
-			peers = append(peers, other.url("8081"))
+			peers = append(peers, other.url(adminPort))
 		}
 	}
 	values := map[string]any{
 		"ID":          node.ID,
 		"ClusterName": w.ClusterName,
-		"Advertise":   net.JoinHostPort(node.Host, "8082"),
+		"Advertise":   net.JoinHostPort(node.Host, clusterPort),
 		"Names":       w.certificateNames(node),
 		"Peers":       peers,
 		"IsFirst":     node == w.Nodes[0],
@@ -222,7 +229,7 @@ func (w *writer) certificateNames(node Node) []string {
 func (w *writer) writeEnvFile() error {
 	var addrs []string
 	for _, node := range w.Nodes {
-		addrs = append(addrs, node.url("8081"))
+		addrs = append(addrs, node.url(adminPort))
 	}
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
@@ -231,6 +238,6 @@ func (w *writer) writeEnvFile() error {
 	fmt.Fprintln(&text, "export BULKHEAD_TOKEN_FILE="+quote(w.path(adminTokenFile)))
 	fmt.Fprintln(&text, "export BULKHEAD_CA_FILE="+quote(w.path(caCertFile)))
 	fmt.Fprintln(&text, "export BULKHEAD_ADDR="+quote(strings.Join(addrs, ",")))
-	fmt.Fprintln(&text, "export BULKHEAD_URL="+quote(w.Nodes[0].url("8080")))
+	fmt.Fprintln(&text, "export BULKHEAD_URL="+quote(w.Nodes[0].url(inferencePort)))
 	return durable.Replace(w.path(EnvFile), []byte(text.String()))
 }

@@ -79,7 +79,7 @@ func (a *Application) KeyVariable() string {
 	return strings.ToUpper(string(a.Tenant) + "_" + a.Account + "_KEY")
 }
 
-// The tenants that have a part in the demo's story.
+// The tenants that each demonstrate one feature.
 const (
 	maskingTenant   bulkhead.TenantID = "support"  // its prompts contain customer data
 	overspentTenant bulkhead.TenantID = "research" // an agent in a loop has used up its daily budget

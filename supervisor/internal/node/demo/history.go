@@ -15,7 +15,7 @@ import (
 )
 
 // The incident: shortly before the demo starts, an agent of overspentTenant resends its growing conversation in a loop.
-// The requests cost more than the tenant's daily budget, and the budget is several times its usual day.
+// The requests cost more than the tenant's daily budget, which is several times its usual daily spending.
 const (
 	incidentDuration    = 4 * time.Hour
 	incidentRequests    = 220

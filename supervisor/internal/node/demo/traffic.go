@@ -168,7 +168,7 @@ func (c *client) post(ctx context.Context, httpClient *http.Client) int {
 // newBody returns a request body with a random size and latency. The requests are short, because they are far more
 // frequent than those of the history.
 func (c *client) newBody() string {
-	// The overspent tenant's requests are larger, so that they soon take what the history has left of its budget.
+	// The overspent tenant's requests are larger, so that they soon use up the rest of its daily budget.
 	instructions, outputTokens := 2+rand.IntN(10), 15+rand.IntN(40)
 	if c.app.Tenant == overspentTenant {
 		instructions *= 50

@@ -14,7 +14,7 @@ import (
 // adminCLI runs a bulkhead command against the development nodes and returns its standard output.
 type adminCLI func(ctx context.Context, stdin string, args ...string) ([]byte, error)
 
-// newAdminCLI returns an adminCLI that runs this program. adminURLs is separated by commas.
+// newAdminCLI returns an adminCLI that runs this program. adminURLs is a comma-separated list.
 func newAdminCLI(adminURLs, token string) adminCLI {
 	return func(ctx context.Context, stdin string, args ...string) ([]byte, error) {
 		program, err := os.Executable()
@@ -29,7 +29,8 @@ func newAdminCLI(adminURLs, token string) adminCLI {
 		cmd.Stderr = &stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		if err := cmd.Run(); err != nil {
-			return nil, fmt.Errorf("bulkhead %s: %w: %s", strings.Join(args[:min(2, len(args))], " "), err, bytes.TrimSpace(stderr.Bytes()))
+			commandName := strings.Join(args[:min(2, len(args))], " ")
+			return nil, fmt.Errorf("bulkhead %s: %w: %s", commandName, err, bytes.TrimSpace(stderr.Bytes()))
 		}
 		return stdout.Bytes(), nil
 	}

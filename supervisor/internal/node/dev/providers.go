@@ -54,9 +54,13 @@ func setUpProviders(ctx context.Context, cli adminCLI, opts Options) (exampleMod
 func (s providerSetup) reconcile(ctx context.Context) ([]providers.Preset, error) {
 	wanted := s.presetsWithKeys()
 	managed, err := s.readManaged()
-	if err != nil || len(wanted)+len(managed) == 0 {
+	if err != nil {
 		return nil, err
 	}
+	if len(wanted) == 0 && len(managed) == 0 {
+		return nil, nil
+	}
+
 	var stored []manifest.Object
 	if err := s.cli.decode(ctx, &stored, "list", "providers"); err != nil {
 		return nil, err
@@ -73,8 +77,10 @@ func (s providerSetup) reconcile(ctx context.Context) ([]providers.Preset, error
 		case i >= 0 && !isManaged:
 			fmt.Fprintf(s.out, "  %s is ignored, because you have configured provider %s yourself\n", wanted[i].KeyEnv, object.Name)
 			wanted = slices.Delete(wanted, i, i+1)
-		case i < 0 && isManaged && !s.deleteProvider(ctx, object.Name):
-			stillManaged = append(stillManaged, object.Name)
+		case i < 0 && isManaged:
+			if deleted := s.deleteProvider(ctx, object.Name); !deleted {
+				stillManaged = append(stillManaged, object.Name)
+			}
 		}
 	}
 
