@@ -86,6 +86,7 @@ const expected = {
       (await cli(`usage report ${scope} --by provider,upstream_model --from today`)).filter((r) => r.provider),
       'served failed timed_out',
     ),
+  models: async ({ cli, scope }) => pick((await cli(`models ${scope}`)).models, 'context'),
   async gpus({ cli, role, tenant, scope }) {
     const gpus = ['admin', 'auditor', 'token'].includes(role)
       ? (await cli('gpu list')).nodes.flatMap((n) => n.gpus ?? [])
