@@ -108,22 +108,13 @@ RACE_PACKAGES := \
 race: require-go ## Run the short tests of the request path with the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 20m $(RACE_PACKAGES)
 
-# The end-to-end tests that `make test` leaves out and every change should still pass.
-SMOKE_TESTS := \
-	TestDocumentedCommandsWork \
-	TestErasureLeavesNoTenantDataOnDisk \
-	TestProvisionedNodesFormClusterWithTLSInAnyOrder \
-	TestRetryWithIdempotencyKeyGetsStoredResponseAfterNodeFailover \
-	TestCreatingOrRevokingAPIKeyTakesEffectOnEveryNode \
-	TestTenantRequestLimitIsEnforcedExactlyAcrossNodesAndFailover \
-	TestRestoringOldSnapshotLosesNoUsage \
-	TestRollingRestartFailsNoRequest \
-	TestSingleNodeGrowsToThreeUnderLoad \
-	TestTenantFailsOverWhenItsNodeDies
+# The tests that `make test` leaves out and every change should still pass.
+SMOKE_TESTS = $(shell paste -s -d '|' scripts/tools/smoke-tests.txt)
+SMOKE_PACKAGES := ./supervisor/e2e ./gpu/agent $(dir $(PLUGIN_PACKAGES))
 
 .PHONY: smoke
 smoke: build ## Run short system tests: three nodes, exact limits, process kills and cluster faults
-	$(USE_BIN) $(GO_TEST) -count=1 -parallel 4 ./supervisor/e2e -run '^($(subst $() ,|,$(strip $(SMOKE_TESTS))))$$'
+	$(USE_BIN) $(GO_TEST) -count=1 -parallel 4 $(SMOKE_PACKAGES) -run '^($(SMOKE_TESTS))$$'
 	$(SYSTEMTEST) exact -n 300
 	$(SYSTEMTEST) chaos -kills 20
 	$(SYSTEMTEST) cluster -faults 3 -seed 11 -only kill,cut-off,wipe,drain

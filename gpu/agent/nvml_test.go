@@ -112,6 +112,9 @@ const h200UUID = "GPU-00000000-0000-4000-8000-000000000000"
 var testPlacement = gpu.SlicePlacement{GPU: h200UUID, ID: 0, Start: 3, Size: 1}
 
 func TestNVMLDriverPassesConformanceSuiteAndSurvivesLibraryFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a C library; `make smoke` runs it")
+	}
 	r := newNVMLFixture(t)
 	t.Run("conforms", func(t *testing.T) {
 		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.startClient(t, r.libraryPath), nil })

@@ -15,7 +15,7 @@ func TestAdapterPassesConformanceSuiteInProcess(t *testing.T) {
 
 func TestAdapterPassesConformanceSuiteAsPluginProcess(t *testing.T) {
 	if testing.Short() {
-		t.Skip("links a program; the short run tests the plugin protocol with the echo and openai adapters")
+		t.Skip("links a program; `make smoke` runs it")
 	}
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/bedrock/bulkhead-provider-bedrock")
 	a := plugintest.Start(t, plugintest.Config(t, bin))

@@ -14,6 +14,9 @@ func TestAdapterPassesConformanceSuiteInProcess(t *testing.T) {
 }
 
 func TestAdapterPassesConformanceSuiteAsPluginProcess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("links a program; `make smoke` runs it")
+	}
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/openai/bulkhead-provider-openai")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, conformanceOptions())

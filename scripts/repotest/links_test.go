@@ -73,7 +73,9 @@ func TestTestsCitedInDocumentsAndMakefileExist(t *testing.T) {
 
 	citation := regexp.MustCompile(`\bTest[A-Z]\w+`)
 	pages := readFiles(t, ".md")
-	pages["Makefile"] = readFile(t, "Makefile")
+	for _, file := range []string{"Makefile", "scripts/tools/smoke-tests.txt"} {
+		pages[file] = readFile(t, file)
+	}
 	for page, text := range pages {
 		for _, name := range citation.FindAllString(text, -1) {
 			if !declared[name] {

@@ -80,7 +80,7 @@ func checkPromQLUsesExportedNames(t testing.TB, scrape, query string) error {
 // A running node exports every metric and label that the dashboard and the alert rules use, and the metrics
 // reference lists them. If Prometheus is installed, promtool must accept the metrics and every panel must have data.
 func TestDashboardAndAlertsUseExportedMetrics(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	unreachableIssuer := singleSignOnConfig("http://127.0.0.1:1", roleRulesByEmail)
 	n := startCluster(t, 1, startCollector(t).nodeConfig(1)+"\n"+unreachableIssuer).runningNode()
 	key := n.createTenant("bank", "{}", startUpstream(t))

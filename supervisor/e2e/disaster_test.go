@@ -302,7 +302,7 @@ func (n *node) uploadSnapshot(file []byte) testbed.Response {
 // One tenant is first used after the snapshot, and another is created after it. Both can be served
 // after the restore, and their usage in between remains billed.
 func TestUsageAfterSnapshotSurvivesRestore(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, "worker: {idle_timeout: 0s}")
 	upstream := startUpstream(t)
 	quiet := n.createTenant("quiet", "{}", upstream)

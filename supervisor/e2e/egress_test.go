@@ -46,7 +46,7 @@ func listenAndCountConnections(t *testing.T) *connectionCountingListener {
 // A provider on a private address is dialed only with allow_private, and a metadata address never.
 // The error reveals nothing about the network.
 func TestPrivateProviderAddressesAreNotDialed(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, canary := startDevNode(t), listenAndCountConnections(t)
 	key := n.createTenant("bank", "{}", nil)
 	port := canary.url[strings.LastIndexByte(canary.url, ':')+1:]

@@ -38,7 +38,8 @@ func TestLookupByIDGetsSameErrorWhetherOrNotAnotherTenantOwnsTheID(t *testing.T)
 			var responses []string
 			for _, id := range []string{mine, "file-abc123", "resp_abc123", "never"} {
 				for _, key := range []string{a.Key, b.Key} {
-					responses = append(responses, ask(key, method, fmt.Sprintf(pattern, id)))
+					response := ask(key, method, fmt.Sprintf(pattern, id))
+					responses = append(responses, strings.ReplaceAll(response, id, "OBJECT")) // An error may quote the path.
 				}
 			}
 			for _, other := range responses[1:] {

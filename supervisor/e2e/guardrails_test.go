@@ -17,7 +17,7 @@ import (
 // though the tenant has a provider of the same name. Logged requests can then be scored and searched by their
 // text.
 func TestPromptsAreModeratedAndLoggedRequestsCanBeScoredAndSearched(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	const card = "4539148803436467"
 	moderator := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

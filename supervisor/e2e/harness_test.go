@@ -64,7 +64,7 @@ func longParallelTest(t *testing.T) {
 func skipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("long end-to-end test; `make check` runs it")
+		t.Skip("long end-to-end test; `make smoke` or `make check` runs it")
 	}
 }
 

@@ -180,7 +180,7 @@ func TestAllInvalidCredentialsGetTheSameErrorResponse(t *testing.T) {
 // A body that is ambiguous, tries to redirect the gateway, or has impossible or unpriced values is
 // rejected before it reaches the upstream.
 func TestInvalidBodiesAreRejected(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream, key := startDevWithTenant(t)
 	canary := listenAndCountConnections(t)
 	deep := strings.Repeat("[", 200) + strings.Repeat("]", 200)
@@ -251,7 +251,7 @@ func TestInvalidBodiesAreRejected(t *testing.T) {
 // A body over the size limit is rejected before it is read. A gzip body is decompressed only up to
 // the limit, and other encodings are rejected.
 func TestOversizedAndCompressedBodiesAreLimited(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, "gateway: {max_body: 1MiB}")
 	upstream := startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)

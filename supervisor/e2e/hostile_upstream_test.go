@@ -17,7 +17,7 @@ import (
 // Implausible usage from a provider is never billed below zero or above the request's maximum.
 // Missing usage is estimated. A stream's usage is billed even if the client did not request it.
 func TestImplausibleProviderTokenCountsAreBilledWithinBounds(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, tenant := sharedDevNode(t)
 	upstream := startUpstream(t)
 	usages := []string{
@@ -134,7 +134,7 @@ func (n *node) chatExpectingUpstreamError(key testbed.APIKey, body string) testb
 // Identical requests of different tenants each reach the upstream, and under load every client
 // receives the response to its own request.
 func TestResponsesAreNotMixedBetweenClients(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, name := sharedDevNode(t)
 	upstream := startUpstream(t)
 	red, blue := n.createTenant(name+"-red", "{}", upstream), n.createTenant(name+"-blue", "{}", upstream)

@@ -73,7 +73,7 @@ func TestKilledWorkerAffectsOnlyItsTenant(t *testing.T) {
 // Killing a plugin fails the request that it was handling. The worker starts a new plugin process
 // for the next request.
 func TestKilledPluginIsRestartedByItsWorker(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startDevNode(t)
 	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
 	pair := setUpTwoTenants(t, n)

@@ -374,7 +374,7 @@ spec:
 }
 
 func TestConcurrencyLimitQueuesExcessRequests(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startServer(t, highCapacityConfig), startUpstream(t)
 	for level := range limitManifestsByScope("x", "{}") {
 		key := n.createTenant("c-"+level, "{}", upstream)

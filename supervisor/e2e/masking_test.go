@@ -166,7 +166,7 @@ var sensitiveValueCount = flag.Int("planted", 10_000, "number of sensitive value
 // responses split at all positions. With masking, they return to the client but reach neither the provider nor any
 // log, metric, export or file. As a control, the same search finds the values of a tenant without masking.
 func TestMaskedPersonalDataReachesNoProviderLogOrFile(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	values, each := *sensitiveValueCount, 40
 	if testing.Short() {
 		values, each = 180, 10

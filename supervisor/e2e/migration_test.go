@@ -15,7 +15,7 @@ import (
 // A LiteLLM configuration is imported and applied. Clients keep using their LiteLLM keys until those
 // are rotated.
 func TestImportedLiteLLMKeysWorkUntilRotated(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL, "PROXY_KEY=sk-master", "UP_KEY=sk-up"}
 	const old = "sk-client-of-old-1234"
@@ -69,7 +69,7 @@ litellm_settings: {fallbacks: [{Local LLM: [Small one]}]}
 }
 
 func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL}
 	n.createTenant("fraud", "{}", upstream)

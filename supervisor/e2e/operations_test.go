@@ -33,7 +33,7 @@ func (n *node) adminGet(path, token string) testbed.Response {
 // The health and metrics endpoints need no token, and client input cannot increase the number of
 // metric series.
 func TestMetricsEndpointNeedsNoTokenAndClientInputAddsNoTimeSeries(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startDevNode(t)
 	for path, want := range map[string]string{"/healthz": "ok\n", "/readyz": "ready\n"} {
 		if a := n.adminGet(path, ""); a.Status != 200 || a.Body != want {

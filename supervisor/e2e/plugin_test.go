@@ -18,7 +18,7 @@ import (
 // A provider adapter behaves the same whether it runs as a plugin process or is linked into the worker. Each
 // tenant has its own plugin process, which has no secret in its environment and exits with its worker.
 func TestProviderAdapterBehavesTheSameAsPluginAndBuiltIn(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startDevNode(t), startUpstream(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-plugin-must-not-see"}
 	n.mustRun("", "plugin", "add", "openai", programPath("bulkhead-provider-openai"))
@@ -38,7 +38,7 @@ func TestProviderAdapterBehavesTheSameAsPluginAndBuiltIn(t *testing.T) {
 		}
 	}
 	a, b := n.chat(502, key.Key, chatBody("[[up status=500]]")), n.chat(502, key.Key, chatBodyFor("plugged", "[[up status=500]]"))
-	if strip(a) != strip(b) {
+	if strip(a) != strings.ReplaceAll(strip(b), "plugged", "up") { // The message names the provider.
 		t.Errorf("errors: %s and %s", a, b)
 	}
 	pid := n.requireSingleProcess("bulkhead-provider-openai tenant=bank")
@@ -66,7 +66,7 @@ func TestProviderAdapterBehavesTheSameAsPluginAndBuiltIn(t *testing.T) {
 // A plugin file that differs from the registered one is never executed. The tenant's other providers
 // keep working.
 func TestPluginBinaryModifiedAfterRegistrationIsNotExecuted(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startDevNode(t), startUpstream(t)
 	binary := programPath("bulkhead-provider-openai")
 	n.mustRun("", "plugin", "add", "openai", binary)

@@ -179,7 +179,7 @@ func TestTenantWithCorruptWriteAheadLogCanStartAnEmptyLogOrBeDeleted(t *testing.
 // An operator can list the failed requests of all tenants, with the requested model but without
 // the end user's identity.
 func TestOperatorFindsFailedRequestsAcrossTenants(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	var ids []string
 	for _, id := range []string{"bank", "shop"} {

@@ -23,7 +23,7 @@ import (
 // Under many kinds of failure, no API key, provider credential or prompt appears in a log, an error,
 // a metric, a process's environment or command line, or unencrypted on disk.
 func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	const (
 		credential = "sk-canary-provider-credential-71b3"
 		prompt     = "canary prompt about project Halcyon 5d1e"

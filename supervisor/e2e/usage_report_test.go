@@ -26,7 +26,7 @@ func (n *node) requireUsageWithoutWaiting(tenant string, requests int64, more ..
 // Requesting a usage report makes the workers send their pending receipts. One hanging worker does not
 // hold back the receipts of other workers.
 func TestUsageReportIncludesLatestRequests(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startServer(t, delayedUsageFlushConfig), startUpstream(t)
 	key, other := n.createTenant("fresh", "{}", upstream), n.createTenant("frozen", "{}", upstream)
 	n.chat(200, key.Key, chatBody("served"))

@@ -17,7 +17,7 @@ const pauseBetweenWorkerKills = 150 * time.Millisecond
 // A tenant's worker is killed while requests arrive. Requests that had not reached the provider are
 // served anyway, and none reaches it twice. Use -count for more kills.
 func TestQueuedRequestsSurviveWorkerKills(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	kills := 10
 	if testing.Short() {
 		kills = 3

@@ -12,7 +12,7 @@ import (
 )
 
 func TestStoppingIdleWorkerPreservesLimitCountersAndRequestLog(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, "worker: {idle_timeout: 200ms}")
 	upstream := startUpstream(t)
 	n.createTenant("bank", "{daily: {requests: 3}}", upstream)

@@ -49,21 +49,24 @@ var shellWord = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\$\([^)]*\)|[^\s"'])+`)
 // Every bulkhead command in the documentation must exist, with the flags and number of arguments shown.
 func TestDocumentedCommandsExist(t *testing.T) {
 	t.Parallel()
-	found := 0
+	checked := map[string]bool{}
 	for name, text := range userDocs(t) {
 		text = strings.ReplaceAll(text, "\\\n", " ")
 		for _, m := range regexp.MustCompile(
 			"(?m)(?:^|[`$ /(])bulkhead ((?:[a-z]|--)(?:\\$\\([^)]*\\)|[^`|;&<>)\n])*)").FindAllStringSubmatch(codeSnippets(text), -1) {
 			line, _, _ := strings.Cut(m[1], "  ")
 			line, _, _ = strings.Cut(line, " #")
-			found++
+			if checked[line] {
+				continue
+			}
+			checked[line] = true
 			if err := checkCommandLine(shellWord.FindAllString(line, -1)); err != nil {
 				t.Errorf("%s: bulkhead %s: %v", name, line, err)
 			}
 		}
 	}
-	if found < 150 {
-		t.Errorf("only %d commands were found", found)
+	if len(checked) < 150 {
+		t.Errorf("only %d commands were found", len(checked))
 	}
 }
 

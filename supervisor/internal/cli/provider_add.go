@@ -137,7 +137,7 @@ func (p *providerAddition) buildObjects(cmd *cobra.Command) ([]manifest.Object, 
 	}
 
 	isPrivate := isPrivateURL(cmd.Context(), p.spec.BaseURL)
-	if isPrivate && !cmd.Flags().Changed("allow-private") {
+	if isPrivate && !p.spec.AllowPrivate {
 		return nil, usageErrorf("%s is a loopback or private address; add --allow-private to allow it", p.spec.BaseURL)
 	}
 	hasCatalog := len(providers.KnownModels(p.spec.Preset)) > 0

@@ -27,7 +27,7 @@ func checkAllRejected(t *testing.T, idp *fakeIssuer, tokens map[string]string) {
 				t.Fatalf("%s: Identify = %+v, %v", name, principal, err)
 			}
 			body := string(bulkhead.AsError(err).Body(bulkhead.OpenAI, ""))
-			if !strings.Contains(body, `"message":"The token is not valid."`) {
+			if !strings.Contains(body, `"message":"The token is not valid or has expired. Sign in again to get a new token."`) {
 				t.Errorf("%s: the response reveals details: %s", name, body)
 			}
 			if _, err := auth.IdentifyUser(t.Context(), token); errorCode(err) != codeInvalid {
