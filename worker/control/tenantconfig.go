@@ -26,8 +26,8 @@ type TenantConfig struct {
 	// 0 if that is unknown. It is used only to list models.
 	WildcardModels map[string]int64 `json:"wildcard_models,omitempty"`
 
-	// UntrustedContext holds the names of the tenant's own routes that state a context window for a model that the
-	// platform prices. The tenant could understate it, so it must not be used to discard the provider's usage report.
+	// UntrustedContext holds the names of the routes whose context window may be too small, and so must not be used to discard
+	// the provider's usage report: it comes from the catalog, or the tenant states it for a model that the platform prices.
 	UntrustedContext map[string]bool `json:"untrusted_context,omitempty"`
 
 	// EnvironmentClasses also covers deleted environments, whose requests may still be in the request log.

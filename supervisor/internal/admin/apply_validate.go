@@ -16,6 +16,10 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
+// maxProvidersPerTenant limits a tenant's own providers. One line with a preset stands for hundreds of models and prices,
+// which every plan and the tenant's worker configuration expand.
+const maxProvidersPerTenant = 64
+
 // validate checks the configuration that would result from executing the plan, and adds the findings to
 // p.problems and p.warnings. current holds all objects of p.view.
 func (p *applyPlan) validate(current []manifest.Object) {
@@ -26,6 +30,7 @@ func (p *applyPlan) validate(current []manifest.Object) {
 		checkDuplicateObjects(p.desiredObjects),
 		checkInstructionVersions(p.view, p.desiredObjects),
 		checkPolicyEndpoints(p.desiredObjects),
+		checkProviderQuota(p.diff.Created, result),
 		providers.Check(p.desiredObjects),
 		providers.CheckEnvironmentModels(p.desiredObjects, result),
 		alerting.Validate(p.desiredObjects),
@@ -91,6 +96,27 @@ func checkDuplicateObjects(objects []manifest.Object) []manifest.Problem {
 			problems = append(problems, manifest.Problem{Ref: object.Ref, Field: "metadata.name", Reason: "is defined more than once"})
 		}
 		seen[object.Ref] = true
+	}
+	return problems
+}
+
+// checkProviderQuota reports one of the created providers of each tenant that has too many in result.
+func checkProviderQuota(created []manifest.Ref, result []manifest.Object) []manifest.Problem {
+	counts := map[bulkhead.TenantID]int{}
+	for _, object := range result {
+		if object.Kind == manifest.KindProvider && object.Tenant != "" {
+			counts[object.Tenant]++
+		}
+	}
+
+	var problems []manifest.Problem
+	for _, ref := range created {
+		if ref.Kind == manifest.KindProvider && counts[ref.Tenant] > maxProvidersPerTenant {
+			reason := fmt.Sprintf("would have %d providers, and the limit is %d; delete unused providers",
+				counts[ref.Tenant], maxProvidersPerTenant)
+			problems = append(problems, manifest.Problem{Ref: ref, Field: "metadata.tenant", Reason: reason})
+			delete(counts, ref.Tenant)
+		}
 	}
 	return problems
 }

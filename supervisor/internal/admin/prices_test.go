@@ -83,3 +83,19 @@ func TestEffectivePricesContainOnlyVisibleTenants(t *testing.T) {
 		}
 	}
 }
+
+func TestTenantCannotMultiplyTheCatalogWithoutLimit(t *testing.T) {
+	f := newMultiTenantFixture(t)
+	addProviders := func(count int) wire.Apply {
+		var manifests []string
+		for i := range count {
+			manifests = append(manifests, fmt.Sprintf("kind: Provider\nmetadata: {name: p%d, tenant: acme}\nspec: {preset: groq}\n", i))
+		}
+		return wire.Apply{Objects: f.parseManifest(strings.Join(manifests, "---\n")), DryRun: true}
+	}
+
+	// The tenant already has one provider.
+	owner := f.withToken(acmeOwner)
+	owner.expect(200, "POST", "/apply", addProviders(63))
+	owner.expect(422, "POST", "/apply", addProviders(64)).mustContain("would have 65 providers, and the limit is 64")
+}

@@ -232,7 +232,7 @@ func (p *providerAddition) discoverModels(ctx context.Context) ([]manifest.Objec
 	}
 	apiKey := ""
 	if p.spec.Credential != nil {
-		secret, err := p.readSecret(&p.spec)
+		secret, err := p.readCredential()
 		if err != nil {
 			return nil, err
 		}
@@ -259,17 +259,26 @@ func (p *providerAddition) discoverModels(ctx context.Context) ([]manifest.Objec
 	return routes, nil
 }
 
+// readCredential returns the provider's secret. It rejects a Bulkhead API key, which must not be sent to a preset's address.
+func (p *providerAddition) readCredential() ([]byte, error) {
+	secret, err := p.readSecret(&p.spec)
+	if err != nil {
+		return nil, fmt.Errorf("read the credential: %w", err)
+	}
+	if p.spec.BaseURL == "" && strings.HasPrefix(string(secret), apikey.Prefix) {
+		return nil, fmt.Errorf("the credential is a Bulkhead API key and was not used; pass an API key of %s", p.preset.Title)
+	}
+	return secret, nil
+}
+
 // sealCredential reads the credential, if there is one, and encrypts it with the cluster's public key.
 func (p *providerAddition) sealCredential(ctx context.Context, api *client.Client) error {
 	if p.spec.Credential == nil {
 		return nil
 	}
-	secret, err := p.readSecret(&p.spec)
+	secret, err := p.readCredential()
 	if err != nil {
-		return fmt.Errorf("read the credential: %w", err)
-	}
-	if p.spec.BaseURL == "" && strings.HasPrefix(string(secret), apikey.Prefix) {
-		return fmt.Errorf("the credential is a Bulkhead API key and was not stored; pass an API key of %s", p.preset.Title)
+		return err
 	}
 	key, err := api.SealingKey(ctx)
 	if err != nil {

@@ -159,3 +159,10 @@ func TestDryRunPrintsManifestsThatApplyAccepts(t *testing.T) {
 	}
 	s.mustPrint(commands[1], "Provider openai unchanged")
 }
+
+func TestDiscoveryDoesNotSendABulkheadKeyToThePresetsAddress(t *testing.T) {
+	t.Parallel()
+	s, _ := startNode(t)
+	s.env["CLIENT_KEY"] = "bh_client_key"
+	s.mustFail(cli.ExitFailure, "is a Bulkhead API key", "provider", "add", "openrouter", "--key-env", "CLIENT_KEY")
+}

@@ -215,6 +215,9 @@ func TestProviderFormStoresTheAPIKeySealedAndNeverShowsIt(t *testing.T) {
 	b.expect(403, b.newPostRequest(form, "name", "own", "api_key", secret), "unencrypted HTTP", "!"+secret)
 
 	b = f.signInFrom("127.0.0.1:4711", "owner")
+	throughLocalProxy := b.newPostRequest(form, "name", "own", "api_key", secret)
+	throughLocalProxy.Header.Set("X-Forwarded-Proto", "http")
+	b.expect(403, throughLocalProxy, "unencrypted HTTP")
 	b.expect(422, b.newPostRequest(form, "name", "Own", "api_key", secret), "is not a valid name", "!"+secret)
 	b.expect(303, b.newPostRequest(form, "name", "own", "api_key", secret))
 	b.expect(409, b.newPostRequest(form, "name", "own", "api_key", "other"), "already exists")

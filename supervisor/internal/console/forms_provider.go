@@ -58,7 +58,9 @@ func addProvider(p *pageContext) (any, error) {
 
 // sealAPIKey encrypts the form's API key as the credential of the provider ref.
 func sealAPIKey(p *pageContext, ref manifest.Ref, provider *manifest.Provider) (*manifest.Credential, error) {
-	if !p.isHTTPS() && !p.peerAddress().IsLoopback() {
+	// A proxy on this machine has a loopback address too, but it reports the protocol that the browser used.
+	isLocalBrowser := p.peerAddress().IsLoopback() && p.r.Header.Get("X-Forwarded-Proto") == ""
+	if !p.isHTTPS() && !isLocalBrowser {
 		return nil, userError(http.StatusForbidden,
 			"The API key was sent over unencrypted HTTP and was not stored. Open the console with HTTPS, or use bulkhead provider add.")
 	}

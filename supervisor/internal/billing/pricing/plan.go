@@ -54,18 +54,20 @@ func NewPlan(before, after *state.View, changed []manifest.Ref, now time.Time) *
 			affected[ref.Tenant] = true
 		}
 	}
+	compared := modelSets{}
 	for i := range p.uses {
 		use := &p.uses[i]
 		isAffected := affected[platform] || affected[use.provider.Tenant]
 		if isAffected && p.before.exists(use.provider) {
-			p.findLostPrices(use)
+			p.findLostPrices(use, compared)
 		}
 	}
 	return p
 }
 
-// findLostPrices records the models that use reaches and that lose their price, now or at a later time.
-func (p *Plan) findLostPrices(use *modelUse) {
+// findLostPrices records the models that use reaches and that lose their price, now or at a later time. It skips the models
+// in compared and adds the others, because a comparison is expensive and any number of routes can reach the same model.
+func (p *Plan) findLostPrices(use *modelUse, compared modelSets) {
 	before, after := p.before.Prices(use.provider), p.after.Prices(use.provider)
 
 	// If use has a wildcard, use.model stands for the models without an entry, which only a free provider prices.
@@ -80,6 +82,11 @@ func (p *Plan) findLostPrices(use *modelUse) {
 
 	isCurrentOrFuture := func(price control.Price) bool { return validUntil(price) > p.now.UnixMilli() }
 	for _, model := range models {
+		if compared[use.provider][model] {
+			continue
+		}
+		compared.add(use.provider, model)
+
 		oldPrices := slices.Concat(before[model], before[control.AnyModel])
 		newPrices := slices.Concat(after[model], after[control.AnyModel])
 		if slices.ContainsFunc(uncovered(oldPrices, newPrices), isCurrentOrFuture) {

@@ -1,6 +1,7 @@
 package pricing_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -127,5 +128,25 @@ func TestUnpricedModelsCauseOneWarningPerProvider(t *testing.T) {
 	} {
 		plan, selected := newPlan(t, tt.stored, tt.applied)
 		tt.check(t, name, plan.Warnings(selected))
+	}
+}
+
+func TestPlanComparesTheScheduleOfAModelOnceForAllItsRoutes(t *testing.T) {
+	var prices []string
+	for year := 2041; year < 2073; year++ {
+		prices = append(prices, price("own/m", "1", fmt.Sprintf("from: %d-01-01, until: %d-01-01", year, year+1)))
+	}
+	allocations := func(routes int) float64 {
+		stored := []string{provider("acme/own", localServer), book("acme/default", "USD", prices...)}
+		for i := range routes {
+			stored = append(stored, route(fmt.Sprintf("acme/r%d", i), "own", "m"))
+		}
+		before := newView(t, stored...)
+		after, changed := apply(t, before, provider("acme/other", localServer))
+		return testing.AllocsPerRun(1, func() { pricing.NewPlan(before, after, changed, testTime()) })
+	}
+
+	if one, many := allocations(1), allocations(32); many > 2*one {
+		t.Errorf("a plan makes %.0f allocations with one route and %.0f with 32", one, many)
 	}
 }

@@ -121,6 +121,10 @@ spec: {targets: [{provider: openai, model: gpt-5}]}`: false,
 kind: Provider
 metadata: {name: simulated-cloud}
 spec: {preset: openai}`: false,
+		`---
+kind: Policy
+metadata: {name: moderation}
+spec: {check: {provider: openai, model: omni-moderation-latest}}`: false,
 	} {
 		if got := isSimulated(companyWith(t, openAI+changes), app.Tenant, app.model); got != want {
 			t.Errorf("isSimulated = %t after applying\n%s", got, changes)

@@ -124,8 +124,8 @@ func (c *client) run(ctx context.Context) {
 	}
 }
 
-// isSimulated reports whether the tenant has a route for model, and all its targets use the echo adapter. The user may
-// have changed the route, and the demo must never spend money at a real provider.
+// isSimulated reports whether the tenant has a route for model, and all its targets use the echo adapter, and no policy
+// calls a guardrail service. The user may have changed the objects, and the demo must never spend money at a real provider.
 func isSimulated(view *state.View, tenant bulkhead.TenantID, model string) bool {
 	lookup := func(kind manifest.Kind, name string) any {
 		object, _, isOwn := view.Object(manifest.Ref{Kind: kind, Tenant: tenant, Name: name})
@@ -138,8 +138,10 @@ func isSimulated(view *state.View, tenant bulkhead.TenantID, model string) bool 
 		provider, exists := lookup(manifest.KindProvider, target.Provider).(*manifest.Provider)
 		return !exists || provider.Adapter != "echo"
 	}
+	callsService := func(policy manifest.Object) bool { return policy.Spec.(*manifest.Policy).Check != nil }
+	policies := slices.Concat(view.ObjectsOf(manifest.KindPolicy, ""), view.ObjectsOf(manifest.KindPolicy, tenant))
 	route, exists := lookup(manifest.KindRoute, model).(*manifest.Route)
-	return exists && !slices.ContainsFunc(route.Targets, isReal)
+	return exists && !slices.ContainsFunc(route.Targets, isReal) && !slices.ContainsFunc(policies, callsService)
 }
 
 // post sends one request and returns the response's status, or 0 if the response is incomplete.

@@ -78,3 +78,20 @@ func TestContextWindowInTenantRouteIsUntrustedOnlyIfPlatformPricesTheProvider(t 
 		t.Errorf("routes with an untrusted context window = %v, want %v", config.UntrustedContext, want)
 	}
 }
+
+// The catalog gives this model 200,000 tokens, but also has a price for longer prompts.
+func TestContextWindowFromTheCatalogDoesNotLimitReportedUsage(t *testing.T) {
+	const model = "claude-sonnet-4-5"
+	route := func(name string, window int64) manifest.Object {
+		spec := &manifest.Route{Targets: []manifest.Target{{Provider: "cloud", Model: model, Context: window}}}
+		return manifest.Object{Ref: ref(manifest.KindRoute, "", name), Spec: spec}
+	}
+	config := newManagerFixture(t, Config{},
+		manifest.Object{Ref: ref(manifest.KindProvider, "", "cloud"), Spec: &manifest.Provider{Preset: "anthropic", Models: []string{model}}},
+		route("unstated", 0), route("stated", 1_000_001),
+	).tenantConfig()
+
+	if want := map[string]bool{model: true, "unstated": true}; !maps.Equal(config.UntrustedContext, want) {
+		t.Errorf("routes with an untrusted context window = %v, want %v", config.UntrustedContext, want)
+	}
+}

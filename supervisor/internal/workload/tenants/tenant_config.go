@@ -67,7 +67,7 @@ func BuildTenantConfig(
 	checkProviders := b.guardrailProviders(config.Policies)
 	config.Prices = b.prices(config.Providers, checkProviders, config.Policies)
 	config.Providers = append(config.Providers, checkProviders...)
-	config.UntrustedContext = b.routesWithUntrustedContext()
+	config.UntrustedContext = b.routesWithUntrustedContext(routing)
 	_, config.LegalHold = view.LegalHold(id)
 	return config, b.egressAllowlist, errors.Join(b.problems...), nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -48,7 +49,7 @@ func (b *configBuilder) guardrailPrices(policies []control.Policy, checkProvider
 }
 
 // routesWithUntrustedContext returns the value of control.TenantConfig.UntrustedContext.
-func (b *configBuilder) routesWithUntrustedContext() map[string]bool {
+func (b *configBuilder) routesWithUntrustedContext(routing providers.Routing) map[string]bool {
 	names := map[string]bool{}
 	for _, object := range b.view.ObjectsOf(manifest.KindRoute, b.tenant) {
 		for _, target := range object.Spec.(*manifest.Route).Targets {
@@ -57,5 +58,24 @@ func (b *configBuilder) routesWithUntrustedContext() map[string]bool {
 			}
 		}
 	}
+
+	for name, route := range routing.Routes {
+		for _, target := range route.Targets {
+			if hasCatalogContext(routing, target) {
+				names[name] = true
+			}
+		}
+	}
 	return names
+}
+
+// hasCatalogContext reports whether the context window of target is the catalog's. A provider may accept longer prompts
+// than that, as Anthropic does with a beta header.
+func hasCatalogContext(routing providers.Routing, target manifest.Target) bool {
+	provider, ok := routing.Providers[target.Provider].Spec.(*manifest.Provider)
+	if !ok {
+		return false
+	}
+	model, _ := providers.FindModel(provider.Preset, target.Model)
+	return model.Context > 0 && target.Context == model.Context
 }
