@@ -50,7 +50,7 @@ linters:
         text: QF1008
       # The dashboard uses Grafana's deprecated classic schema, so that older versions can import it.
       - linters: [staticcheck]
-        path: configs/monitoring/board_test\.go$
+        path: configs/monitoring/dashboard_test\.go$
         text: SA1019
 
 formatters:

@@ -38,7 +38,7 @@ func TestModelNameGoesToRoutesAndListedModelsBeforePresets(t *testing.T) {
 		"wildcard route":         {[]manifest.Object{routeObject("", "gpt-*", "routed", "gpt-*")}, "routed"},
 		"listed beside wildcard": {[]manifest.Object{listing, routeObject("", "*", "routed", "*")}, "vllm"},
 	} {
-		objects := append(tc.others, openai)
+		objects := append(slices.Clone(tc.others), openai)
 		for range 2 {
 			routing := NewRouting(objects)
 			if got := routing.Routes[routing.routeName("gpt-5")].Targets[0].Provider; got != tc.want {

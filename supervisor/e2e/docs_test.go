@@ -30,6 +30,7 @@ func TestDocumentedCommandsWork(t *testing.T) {
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".md"), func(t *testing.T) {
 			t.Parallel()
+			page.skipIfProgramIsMissing(t)
 			n := startDevNode(t)
 			provider := httptest.NewServer(documentedProvider())
 			t.Cleanup(provider.Close)

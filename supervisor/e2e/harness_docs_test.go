@@ -206,3 +206,15 @@ func (s *docShell) run(position, commands string) string {
 	}
 	return output
 }
+
+// skipIfProgramIsMissing skips the test if the page's commands use curl or jq and that program is not
+// installed, because `make test` requires only Go and make.
+func (p docPage) skipIfProgramIsMissing(t *testing.T) {
+	t.Helper()
+	for _, program := range []string{"curl", "jq"} {
+		isUsed := slices.ContainsFunc(p.examples, func(e docExample) bool { return strings.Contains(e.commands, program+" ") })
+		if _, err := exec.LookPath(program); isUsed && err != nil {
+			t.Skipf("the page needs %s: %v", program, err)
+		}
+	}
+}

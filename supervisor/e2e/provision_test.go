@@ -46,7 +46,9 @@ func newProvisionedCluster(t *testing.T) *cluster {
 	return c
 }
 
-func (n *node) adminTokenFile() string { return filepath.Join(filepath.Dir(n.ConfigPath), "admin.token") }
+func (n *node) adminTokenFile() string {
+	return filepath.Join(filepath.Dir(n.ConfigPath), "admin.token")
+}
 
 // waitUntilReady waits with `bulkhead health`.
 func (n *node) waitUntilReady() {

@@ -49,7 +49,8 @@ func (a *app) pricesListCommand() *cobra.Command {
 				return err
 			}
 
-			t := output.NewTable("tenant", "provider", "model", "conditions", "input", "cache_read", "output", "currency", "source", "other")
+			t := output.NewTable("tenant", "provider", "model", "conditions",
+				"input", "cache_read", "output", "currency", "source", "other")
 			for _, p := range list.Prices {
 				cacheRead := cmp.Or(p.Amounts["cache_read"], p.Amounts["input"])
 				t.Add(p.Tenant, p.Provider, p.Model, formatPriceConditions(&p), p.Amounts["input"], cacheRead, p.Amounts["output"],

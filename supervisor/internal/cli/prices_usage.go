@@ -57,7 +57,8 @@ func (a *app) pricesPreviewCommand() *cobra.Command {
 
 func addMonthFlag(c *cobra.Command, month *string) {
 	now := time.Now().UTC()
-	c.Flags().StringVar(month, "month", now.AddDate(0, 0, -now.Day()).Format("2006-01"), "month of the usage, as YYYY-MM; the default is the previous month")
+	c.Flags().StringVar(month, "month", now.AddDate(0, 0, -now.Day()).Format("2006-01"),
+		"month of the usage, as YYYY-MM; the default is the previous month")
 }
 
 // queryForMonth restricts q to the month given by --month.
@@ -144,9 +145,11 @@ func (a *app) printRepricedUsage(usage output.Table, book *manifest.PriceBook, o
 		case cell("currency") == book.Currency:
 			// The catalog or another price book may price the model, so its cost belongs in the total.
 			newCost, maxCost = cell("cost"), cell("cost")
-			fmt.Fprintf(a.streams.Err, "bulkhead: the file has no price for %s/%s; showing its recorded cost\n", provider, output.Printable(model))
+			fmt.Fprintf(a.streams.Err, "bulkhead: the file has no price for %s/%s; showing its recorded cost\n",
+				provider, output.Printable(model))
 		default:
-			fmt.Fprintf(a.streams.Err, "bulkhead: the file has no price for %s/%s in %s\n", provider, output.Printable(model), book.Currency)
+			fmt.Fprintf(a.streams.Err, "bulkhead: the file has no price for %s/%s in %s\n",
+				provider, output.Printable(model), book.Currency)
 		}
 		t.Add(provider, model, cell("cost"), cell("currency"), newCost, maxCost, book.Currency)
 	}

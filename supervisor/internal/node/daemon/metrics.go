@@ -66,7 +66,8 @@ func collectWorkerMetrics(out metricSink, statuses []tenants.Status) {
 			1, prometheus.Labels{"tenant": tenant, "state": string(s.State)})
 		out.gauge("worker_requests_in_flight", "Running requests that keep the tenant's worker from hibernating.",
 			float64(s.InFlight), labels)
-		out.gauge("limit_used_ratio", "Utilization of the tenant's most used limit, including reservations, 0 to 1.", s.LimitUsedRatio, labels)
+		out.gauge("limit_used_ratio", "Utilization of the tenant's most used limit, including reservations, 0 to 1.",
+			s.LimitUsedRatio, labels)
 		out.gauge("egress_open", "Open upstream connections of the worker.", float64(s.Egress.Open), labels)
 		out.counter("worker_starts_total", "Starts of the tenant's worker.", float64(s.Counts.Starts), labels)
 		out.counter("worker_start_failures_total", "Worker starts that failed before the worker was ready.",

@@ -48,7 +48,8 @@ func (t *Traffic) Run(ctx context.Context) {
 			running.Go(func() { c.run(ctx) })
 		}
 	}
-	fmt.Fprintf(t.Out, "demo: %d tenants send live requests for %.0f minutes. Press Ctrl-C to stop.\n", len(clients), trafficDuration.Minutes())
+	fmt.Fprintf(t.Out, "demo: %d tenants send live requests for %.0f minutes. Press Ctrl-C to stop.\n",
+		len(clients), trafficDuration.Minutes())
 
 	running.Go(func() {
 		if waitForCount(ctx, &clients[overspentTenant].rateLimited, 1) {
