@@ -122,9 +122,10 @@ type app struct {
 	exitStatus        int // exit status if the command returns no error
 
 	addr, tokenFile, caFile string
-	contextName             string         // name of the selected cluster in contexts.json; empty if there is none
-	currentContext          clusterContext // the context in use, set by adminAddrs
-	auditReason             string         // recorded in the audit log
+	contextName             string            // name of the selected cluster in contexts.json; empty if there is none
+	currentContext          clusterContext    // the context in use, set by adminAddrs
+	devEnv                  map[string]string // the variables of the dev node in use, set by adminAddrs
+	auditReason             string            // recorded in the audit log
 	outputFlag              output.Format
 	showAllColumns          bool // tables show all columns
 	writeCSVBOM             bool // CSV starts with a byte order mark

@@ -31,7 +31,7 @@ func (a *app) newClient() (*client.Client, error) {
 }
 
 // adminToken returns the bearer token from the first of these sources: --token-file, the environment,
-// the current context, or the login session for addrs.
+// the current context, the dev node of the current directory, or the login session for addrs.
 func (a *app) adminToken(addrs []string) (string, error) {
 	token := strings.TrimSpace(a.streams.Getenv("BULKHEAD_TOKEN"))
 	if token != "" && a.tokenFile == "" {
@@ -40,11 +40,14 @@ func (a *app) adminToken(addrs []string) (string, error) {
 	if file := cmp.Or(a.tokenFile, a.streams.Getenv("BULKHEAD_TOKEN_FILE"), a.currentContext.TokenFile); file != "" {
 		return wire.ReadToken(file)
 	}
+	if token := a.devEnv["BULKHEAD_TOKEN"]; token != "" {
+		return token, nil
+	}
 	token, err := a.sessionToken(context.Background(), addrs)
 	if errors.Is(err, signin.ErrNoSession) {
 		return "", usageErrorf(
 			"no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or run bulkhead login\n" +
-				"  for a node that bulkhead dev started: . ./.bulkhead/dev.env")
+				"  for a node that bulkhead dev started, load the dev.env in its data directory: . " + devEnvPath)
 	}
 	return token, err
 }
@@ -83,7 +86,8 @@ func (a *app) caFilePath() string {
 }
 
 // adminAddrs returns the admin API addresses. It loads the current context only if neither --addr nor
-// the environment gives an address, so that the context's token is never sent to another address.
+// the environment gives an address, so that the context's token is never sent to another address. If neither an
+// address nor a credential is configured, it selects the node that bulkhead dev has started in the current directory.
 func (a *app) adminAddrs() ([]string, error) {
 	list := cmp.Or(a.addr, a.streams.Getenv("BULKHEAD_ADDR"))
 	if list == "" {
@@ -92,7 +96,10 @@ func (a *app) adminAddrs() ([]string, error) {
 			return nil, err
 		}
 		a.contextName, a.currentContext = c.Current, c.Contexts[c.Current]
-		list = cmp.Or(a.currentContext.Addr, client.DefaultAddr)
+		if a.contextName == "" && !a.hasCredentialSource() {
+			a.devEnv = readDevEnv()
+		}
+		list = cmp.Or(a.currentContext.Addr, a.devEnv["BULKHEAD_ADDR"], client.DefaultAddr)
 	}
 	return parseAddrs(list)
 }

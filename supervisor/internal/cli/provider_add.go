@@ -192,6 +192,10 @@ func (p *providerAddition) checkFlags(cmd *cobra.Command) error {
 		return usageErrorf("--key-env: expected the name of an environment variable that is set, such as OPENAI_API_KEY without $")
 	}
 
+	if p.spec.BaseURL != "" && !strings.Contains(p.spec.BaseURL, "://") {
+		return usageErrorf("--base-url: must start with http:// or https://, as in http://127.0.0.1:11434/v1")
+	}
+
 	var missing []string
 	if p.spec.BaseURL == "" && strings.Contains(p.preset.BaseURL, "{") {
 		missing = append(missing, "--base-url "+p.preset.BaseURL)

@@ -121,6 +121,7 @@ func TestProviderAddErrorsSayWhatToDo(t *testing.T) {
 		"mine --preset opnai":                "did you mean openai?",
 		"mine --base-url http://127.0.0.1:1": "add --allow-private",
 		"mine --base-url localhost:11434":    "--base-url: must start with http://",
+		"mine --base-url 127.0.0.1:8000":     "--base-url: must start with http://",
 	} {
 		s.mustFail(cli.ExitUsage, want, append([]string{"provider", "add"}, strings.Fields(args)...)...)
 	}

@@ -116,16 +116,25 @@ func (p *providerAddition) describeResult(added *addedProvider) string {
 	}
 	fmt.Fprintf(&text, "\n%s\n", p.describePrices(added, tenantFlag))
 
-	// The dev.env of bulkhead dev has a key for each of its tenants.
-	keyVariable := strings.ToUpper(cmp.Or(added.Tenant, "acme")) + "_PROD_KEY"
-	if p.streams.Getenv(keyVariable) != "" {
+	apiKey := p.devAPIKey(cmp.Or(added.Tenant, "acme"))
+	if apiKey != "" {
 		text.WriteString("Try it:\n\n")
 	} else {
-		keyVariable = "BULKHEAD_API_KEY"
+		apiKey = "$BULKHEAD_API_KEY"
 		fmt.Fprintf(&text, "Try it with a key from bulkhead key create --tenant %s:\n\n", cmp.Or(added.Tenant, "TENANT"))
 	}
-	fmt.Fprintf(&text, "  %s\n", output.ChatCurl(added.BaseURL, "$"+keyVariable, example))
+	fmt.Fprintf(&text, "  %s\n", output.ChatCurl(added.BaseURL, apiKey, example)+p.curlTrustFlag(added.BaseURL))
 	return text.String()
+}
+
+// curlTrustFlag returns the flag, with a leading space, that makes curl trust the same CA as the CLI for a request to baseURL.
+// It returns "" if none is needed.
+func (a *app) curlTrustFlag(baseURL string) string {
+	file := a.caFilePath()
+	if file == "" || !strings.HasPrefix(baseURL, "https://") {
+		return ""
+	}
+	return " --cacert " + output.ShellQuote(file)
 }
 
 // describePrices returns lines that say where the prices come from, and how to add those that are missing.

@@ -180,7 +180,8 @@ func (t *tenantCreation) createAndPrintFirstKey(ctx context.Context, api *client
 	fmt.Fprintf(&text, "  export OPENAI_BASE_URL=%s\n  export OPENAI_API_KEY=%s\n\n", created.BaseURL, created.Key)
 	available, _ := api.ListAvailableModels(ctx, t.name) // A failure must not keep the key from being shown.
 	if model := exampleModel(available.Models); model != "" {
-		fmt.Fprintf(&text, "Try it:\n\n  %s\n", output.ChatCurl("$OPENAI_BASE_URL", "$OPENAI_API_KEY", model))
+		request := output.ChatCurl("$OPENAI_BASE_URL", "$OPENAI_API_KEY", model) + t.curlTrustFlag(created.BaseURL)
+		fmt.Fprintf(&text, "Try it:\n\n  %s\n", request)
 	} else {
 		fmt.Fprintf(&text, "No model is available yet. Add a provider: %s\n", addProviderHint)
 	}

@@ -119,7 +119,7 @@ func fetch(ctx context.Context, url, apiKey string) ([]byte, error) {
 func adviceFor(status int) string {
 	switch {
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return "pass a valid API key with --key-env or --key-file"
+		return "pass a valid API key with --key-env or --key-file, or check the port: Bulkhead itself uses 8080 by default"
 	case status < http.StatusBadRequest:
 		return "redirects are not followed, so set --base-url to the final address"
 	case status < http.StatusInternalServerError:

@@ -36,6 +36,9 @@ func (n *Node) openReplicaStore() error {
 
 	var err error
 	n.replicas, err = replica.OpenStore(cfg)
+	if errors.Is(err, replica.ErrBusy) {
+		return fmt.Errorf("another node is already running with the data directory %s; stop it or use another directory", n.cfg.DataDir)
+	}
 	if err != nil {
 		return err
 	}
