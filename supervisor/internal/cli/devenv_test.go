@@ -17,7 +17,7 @@ import (
 func TestCLIUsesDevNodeOfCurrentDirectoryOnlyIfNothingElseIsConfigured(t *testing.T) {
 	s, f := startNode(t)
 	var created struct{ Key string }
-	out := s.mustRun("tenant", "create", "acme", "--owner", "owner@example.com", "-o", "json")
+	out := s.mustRun("tenant", "create", "acme", "--owner", "owner@example.com", "--monthly-budget", "5", "-o", "json")
 	if err := json.Unmarshal([]byte(out), &created); err != nil {
 		t.Fatal(err)
 	}
