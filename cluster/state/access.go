@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"slices"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
@@ -155,6 +156,12 @@ func (t *tx) revokeAccess(cmd *command.RevokeAccess) error {
 		t.logAccessGrants = t.logAccessGrants.put(key, &g)
 	}
 	return nil
+}
+
+// IsGrantActive reports whether the grant has neither expired nor been revoked at the local time now. A
+// revocation ends a grant at the cluster's time, which may be ahead of the local clock, so both are checked.
+func (v *View) IsGrantActive(grant *command.AccessGrant, now time.Time) bool {
+	return grant.ExpiresAt > max(now.UnixMilli(), v.clockMillis)
 }
 
 // deleteOldGrants deletes the tenant's request log access grants that ended more than a year ago.

@@ -64,16 +64,15 @@ func (h *grantHandlers) createGrant(ctx context.Context, in *tenantBodyInput[wir
 	if !ok {
 		return nil, h.toHTTPError("create grant", fmt.Errorf("grant %s is missing from the state after it was committed", grant.ID))
 	}
-	out := toWireGrant(&stored, now)
+	out := h.toWireGrant(&stored)
 	authz.CallerFrom(ctx).SetAuditAfter(out)
 	return respond(out), nil
 }
 
 func (h *grantHandlers) listGrants(_ context.Context, in *tenantReadInput) (*response[wire.Grants], error) {
-	now := time.Now()
 	grants := []wire.Grant{}
 	for _, grant := range h.stateSnapshot().Grants(bulkhead.TenantID(in.Tenant)) {
-		grants = append(grants, toWireGrant(&grant, now))
+		grants = append(grants, h.toWireGrant(&grant))
 	}
 	slices.SortStableFunc(grants, func(a, b wire.Grant) int { return b.CreatedAt.Compare(a.CreatedAt) })
 	return respond(wire.Grants{Grants: grants}), nil
@@ -94,7 +93,7 @@ func (h *grantHandlers) authzResourceForRevoke(ctx context.Context, in *revokeGr
 
 	tenant := bulkhead.TenantID(in.Tenant)
 	if grant, ok := h.findGrant(tenant, in.ID); ok {
-		resource.Before = toWireGrant(&grant, time.Now())
+		resource.Before = h.toWireGrant(&grant)
 	} else if authz.CallerFrom(ctx).Principal.CanSee(tenant) { // This error would reveal that the tenant exists.
 		err = problem.NotFound(bulkhead.CodeGrantNotFound, "Grant %.64q was not found.", in.ID)
 	}
@@ -116,7 +115,7 @@ func (h *grantHandlers) findGrant(tenant bulkhead.TenantID, id string) (command.
 	return command.AccessGrant{}, false
 }
 
-func toWireGrant(grant *command.AccessGrant, now time.Time) wire.Grant {
+func (h *grantHandlers) toWireGrant(grant *command.AccessGrant) wire.Grant {
 	return wire.Grant{
 		ID:        grant.ID,
 		Tenant:    grant.Tenant,
@@ -127,7 +126,7 @@ func toWireGrant(grant *command.AccessGrant, now time.Time) wire.Grant {
 		By:        grant.By,
 		CreatedAt: timeFromMillis(grant.CreatedAt),
 		ExpiresAt: timeFromMillis(grant.ExpiresAt),
-		Live:      grant.ExpiresAt > now.UnixMilli(),
+		Live:      h.stateSnapshot().IsGrantActive(grant, time.Now()),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
@@ -119,4 +120,14 @@ func TestAdminTokenNeedsAccessGrantForTenantLogsUnlessExemptedByConfig(t *testin
 	f.expect(403, "POST", grantsPath, grant)
 	f.withToken(acmeOwner).expect(201, "POST", grantsPath, grant)
 	f.get("/logs?tenant=acme")
+}
+
+func TestRevokedGrantEndsAtOnceOnANodeWhoseClockIsBehind(t *testing.T) {
+	f := newMultiTenantFixture(t).withToken(platformAdmin)
+	grant := createTestEnvGrant(f)
+	f.get(testEnvRequestLogPath)
+
+	f.Cluster.AdvanceClock(time.Minute)
+	f.withToken(acmeOwner).expect(204, "DELETE", grantsPath+"/"+grant.ID, nil)
+	f.expect(403, "GET", testEnvRequestLogPath, nil)
 }

@@ -107,10 +107,10 @@ func (r *request) findLogAccessGrant() string {
 		return ""
 	}
 
-	now := time.Now().UnixMilli()
-	for _, grant := range r.guard.node.View().Grants(r.resource.Tenants[0]) {
+	view, now := r.guard.node.View(), time.Now()
+	for _, grant := range view.Grants(r.resource.Tenants[0]) {
 		coversEnv := len(grant.Envs) == 0 || slices.Contains(grant.Envs, r.resource.Env)
-		if grant.Grantee == grantee && grant.Scope == GrantScopeLogs && grant.ExpiresAt > now && coversEnv {
+		if grant.Grantee == grantee && grant.Scope == GrantScopeLogs && view.IsGrantActive(&grant, now) && coversEnv {
 			return grant.ID
 		}
 	}
