@@ -82,10 +82,11 @@ clean: ## Remove bin/, dist/ and the data of `make run` and `make demo`
 
 ##@ Test every change
 
-# A larger heap saves the compiler, the linker and the tests most of their garbage collection.
+# Most of the time goes into compiling and linking, and a third of that into garbage collection. The
+# tools therefore collect only when they reach 1 GiB, and the tests less often than by default.
 .PHONY: test
 test: require-go ## Run the short tests of every package, including end-to-end tests; needs only Go
-	GOGC=300 $(GO_TEST) -short ./...
+	GOGC=300 $(GO_TEST) -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' -short ./...
 
 SDK_TEST_PACKAGES = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build sdk' .)))
 
