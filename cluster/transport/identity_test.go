@@ -224,7 +224,12 @@ func TestCertificateExpiresAndIsRenewedWithoutRestart(t *testing.T) {
 	mustPing(t, a, "b") // the existing connection stays open
 	a.Disconnect("b")
 	testbed.Eventually(t, "b to notice the disconnect", func() bool { return countConns(b, "a") == 0 })
-	if err := ping(t, a, "b"); !errors.Is(err, ErrUnreachable) {
+	err := ping(t, a, "b")
+	if errors.Is(err, ErrNoResponse) {
+		// The HTTP client had not yet removed the closed connection from its pool. Now it has.
+		err = ping(t, a, "b")
+	}
+	if !errors.Is(err, ErrUnreachable) {
 		t.Fatalf("with expired certificates: %v", err)
 	}
 	tc.update(func() {
