@@ -100,8 +100,12 @@ func (r *Router) openRemoteWorkerStream(ctx context.Context, l *workerLookup, no
 	s := &stream{Conn: conn, router: r, tenant: l.req.Tenant}
 	stop := context.AfterFunc(remoteCtx, func() { s.Close() })
 	err = r.handshake(s, l, node, timeout)
-	if !stop() && err == nil {
-		err = &retryableError{cause: fmt.Errorf("tenant has left node %s", node)}
+	// After this node has closed the stream, a rejection may be only the other node's reaction to that.
+	_, rejected := errors.AsType[*remoteRejectionError](err)
+	abandoned := !stop()
+	responded := err == nil || rejected
+	if abandoned && responded {
+		err = &retryableError{cause: fmt.Errorf("tenant has left node %s, or its worker did not start in time", node)}
 	}
 	if err != nil {
 		s.Close()
