@@ -39,7 +39,7 @@ func (n *node) auditLog(filter ...string) (out []auditRecord) {
 // the change is made and once afterwards with its outcome. It also records failures, and contains no secret. An
 // export can be verified with the public key alone.
 func TestAuditLogRecordsChangesFailuresAndReads(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startServer(t, ""), startUpstream(t)
 	fraud := n.createTenant("fraud", "{daily: {requests: 41}}", upstream)
 	n.createTenant("risk", "{}", nil)

@@ -182,7 +182,7 @@ func startPrometheus(t *testing.T, n *node) (ask func(api, query, want string)) 
 }
 
 func TestMetricsTokenIsRequiredAndGrantsNothingElse(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	file, token := filepath.Join(t.TempDir(), "token"), strings.Repeat("t", 32)
 	writeFile(t, file, token)
 	n := startServer(t, "telemetry: {token_file: "+file+"}")

@@ -23,7 +23,7 @@ func startDevNodeWithFakeKey(t *testing.T, flags ...string) *node {
 }
 
 func TestDevSetsUpAProviderFromTheEnvironment(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	for _, nodes := range []string{"1", "3"} {
 		t.Run(nodes+" nodes", func(t *testing.T) {
 			if testing.Short() && nodes != "1" {

@@ -16,7 +16,7 @@ func TestDocumentedCommandsWork(t *testing.T) {
 	t.Parallel()
 	pattern := "docs/*/*.md"
 	if testing.Short() {
-		pattern = "docs/getting-started/*.md"
+		pattern = "docs/getting-started/quickstart.md"
 	}
 	paths, err := filepath.Glob(filepath.Join(repositoryRoot, pattern))
 	if err != nil || len(paths) == 0 {

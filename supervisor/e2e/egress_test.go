@@ -99,7 +99,7 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 }
 
 func TestUpstreamRedirectsAreNotFollowed(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, tenant := sharedDevNode(t)
 	upstream, canary := startUpstream(t), listenAndCountConnections(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-secret"}
@@ -116,7 +116,7 @@ func TestUpstreamRedirectsAreNotFollowed(t *testing.T) {
 }
 
 func TestUpstreamWithUntrustedCertificateGetsNoRequest(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, tenant := sharedDevNode(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-secret"}
 	var calls atomic.Int64

@@ -12,7 +12,7 @@ import (
 // Requests that name an API object by ID, on paths that the gateway does not serve, get the same error, whether
 // the ID belongs to the caller, to another tenant or to no tenant. None of them reaches a provider.
 func TestLookupByIDGetsSameErrorWhetherOrNotAnotherTenantOwnsTheID(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startDevNode(t), startUpstream(t)
 	a, b := n.createTenant("bank", "{}", upstream), n.createTenant("shop", "{}", upstream)
 	mine := n.chat(200, a.Key, minimalChatBody).RequestID()

@@ -66,7 +66,7 @@ func (n *node) checkNothingCharged(upstream *testbed.Upstream) {
 // A request that two HTTP parsers could read differently is rejected, and a request smuggled behind
 // it is not executed.
 func TestAmbiguousHTTPRequestsAreRejected(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream, key := startDevWithTenant(t)
 	auth := "Authorization: Bearer " + key.Key + "\r\n"
 	body := chatBody("smuggled")
@@ -131,7 +131,7 @@ func TestAmbiguousHTTPRequestsAreRejected(t *testing.T) {
 
 // Every invalid credential gets the same response as an unknown key, on every path and method.
 func TestAllInvalidCredentialsGetTheSameErrorResponse(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream, key := startDevWithTenant(t)
 	plain := func(a testbed.Response) string { return strings.ReplaceAll(a.Body, a.RequestID(), "ID") }
 	want := plain(n.post("bh_0000000000000000000000000000000000000000000000000", "chat/completions", chatBody("x")))
@@ -287,7 +287,7 @@ func TestOversizedAndCompressedBodiesAreLimited(t *testing.T) {
 
 // A client cannot choose its request ID or its tenant through headers.
 func TestClientCannotChooseItsTenantOrRequestIDThroughHeaders(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream, key := startDevWithTenant(t)
 	var ids []string
 	for i := range 5 {
@@ -309,7 +309,7 @@ func TestClientCannotChooseItsTenantOrRequestIDThroughHeaders(t *testing.T) {
 
 // A client that never finishes its headers is disconnected.
 func TestSlowHeadersTimeOut(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, "gateway: {header_timeout: 200ms}")
 	key := n.createTenant("bank", "{}", nil)
 	a := n.sendRaw("POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\n")

@@ -142,7 +142,7 @@ func TestTenantAtItsDiskQuotaGets503WhileOthersAreServed(t *testing.T) {
 // After SIGTERM, the node rejects new connections, lets a running stream finish, and exits with
 // status 0. The stream's usage is there after the next start.
 func TestShutdownLetsRunningStreamsFinish(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	pair := setUpTwoTenants(t, startDevNode(t))
 	pair.trackProcesses(pair.Process.Pid)
 	done := make(chan struct{})

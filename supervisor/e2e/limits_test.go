@@ -347,7 +347,7 @@ func TestLimitsApplyOnTenantProjectEnvironmentAndServiceAccount(t *testing.T) {
 // With a budget of zero, a request to a free but unreachable target does not fail over to a paid
 // one.
 func TestRequestDoesNotFailOverToPaidProviderWithoutBudget(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", `{daily: {cost: "0"}}`, upstream)
 	n.addProvider("bank", "free", &testbed.Upstream{URL: "http://127.0.0.1:1"}, "")
@@ -431,7 +431,7 @@ func TestRateLimitHeadersReportRemainderAndRetryTime(t *testing.T) {
 // If max_tokens is absent or exceeds the remaining limit, it is lowered and a header reports that. A
 // stream from an upstream that ignores max_tokens is cut off.
 func TestMaxTokensIsLoweredToTenantsRemainingTokenAllowance(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startDevNode(t), startUpstream(t)
 	key := n.createTenant("bank", "{daily: {tokens: 20}}", nil)
 	a := n.chat(200, key.Key, echoBody("[[echo tokens=100]] w"))

@@ -10,7 +10,7 @@ import (
 )
 
 func TestWorkerGetsConfiguredOpenFileLimit(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, "worker: {nofile: 777}")
 	key := n.createTenant("acme", "{}", startUpstream(t))
 	n.chat(200, key.Key, chatBody("x"))

@@ -86,7 +86,7 @@ func TestMetricsEndpointNeedsNoTokenAndClientInputAddsNoTimeSeries(t *testing.T)
 // Every operation in the admin API's OpenAPI document requires the admin token, no write operation
 // accepts GET, and errors follow RFC 9457.
 func TestEveryAdminOperationRequiresAuthentication(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startDevNode(t)
 	a := n.adminGet("/openapi.json", "")
 	var doc struct {
@@ -138,7 +138,7 @@ func TestEveryAdminOperationRequiresAuthentication(t *testing.T) {
 
 // Client-supplied values cannot become spreadsheet formulas.
 func TestCSVOutputEscapesFormulas(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, tenant := sharedDevNode(t)
 	key := n.createTenant(tenant, "{}", nil)
 	resp := n.chat(200, key.Key, echoBody("x"), "X-Bulkhead-User", `=cmd|'/C calc'!A1`, "X-Bulkhead-Feature", "+1+1")
@@ -153,7 +153,7 @@ func TestCSVOutputEscapesFormulas(t *testing.T) {
 // A cluster key (the master encryption key) that is missing, weak, readable by others, or different from the one
 // that encrypted the data is a configuration error.
 func TestNodeRefusesToStartWithInvalidClusterEncryptionKey(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, "")
 	n.chat(200, n.createTenant("bank", "{}", startUpstream(t)).Key, chatBody("x"))
 	n.stop()

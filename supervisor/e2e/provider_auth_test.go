@@ -15,7 +15,7 @@ import (
 // The worker exchanges the provider's OAuth client secrets for access tokens, over connections that the
 // supervisor opens for it. The second secret is rejected once, which does not affect clients.
 func TestWorkerExchangesClientSecretForAccessToken(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startDevNode(t)
 	var refused atomic.Int64
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -88,7 +88,7 @@ func readProcStatus(t *testing.T, pid int) map[string]string {
 // In strict isolation mode, a node starts only if the host supports every isolation mechanism of the sandbox.
 // Otherwise it names the missing ones.
 func TestStrictIsolationModeStartsOnlyWithEverySandboxFeature(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, "")
 	n.stop()
 	file := n.ConfigPath

@@ -32,7 +32,7 @@ func TestBrokenStreamEndsWithErrorEvent(t *testing.T) {
 }
 
 func TestIdleStreamSendsKeepAliveComments(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n, upstream := startServer(t, "worker: {keep_alive: 1s}"), startUpstream(t)
 	key := n.createTenant("bank", "{}", upstream)
 	s := n.openStream(key.Key, chatBody("[[up gate=slow]]", `"stream":true`))
@@ -88,7 +88,7 @@ func TestReapplyingTenantConfigUnderLoadKeepsLimitCounters(t *testing.T) {
 // The names of tenants and other configuration objects must be lowercase ASCII. Lookalike characters and file
 // system syntax are rejected.
 func TestInvalidNamesOfTenantsAndOtherResourcesAreRejected(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startDevNode(t)
 	for _, name := range []string{"аdmin", "Acme", `a\u200b`, "..", "a/b", "a b", strings.Repeat("a", 64), `\u202eemca`, "-a", "a_b", "a\\0"} {
 		result := n.run(fmt.Sprintf("kind: Tenant\nmetadata: {name: \"%s\"}\nspec: {owner: o@bank.example, cost_center: CC-1}\n", name),

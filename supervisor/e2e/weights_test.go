@@ -57,7 +57,7 @@ func TestModelWeightsReachEveryNodeAndAreDeletedWithTenant(t *testing.T) {
 }
 
 func TestPartialModelWeightsUploadIsDiscardedAfterCrash(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startDevNode(t)
 	dir, digest, content := writeModelFile(t, 1<<20)
 	body, rest := io.Pipe()
