@@ -7,6 +7,7 @@ import (
 	"io"
 	"mime/multipart"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -157,7 +158,9 @@ func TestSensitiveValueBlocksReroutesOrFlagsRequestAsPolicySpecifies(t *testing.
 			}})
 			resp := f.do(testRequest{endpoint: endpoint, body: `{"model":"solo","max_tokens":50,"messages":[{"role":"user","content":"4539148803436467"}]}`})
 			blocked := calls.count() == 0 && strings.Contains(resp.body, "content_blocked")
-			if resp.status != tc.status || strings.Contains(resp.body, "4539") || (tc.status == 403 && !blocked) {
+			// The request ID is random and may contain the card's first digits.
+			withoutID := regexp.MustCompile(`req_[0-9a-f]+`).ReplaceAllString(resp.body, "")
+			if resp.status != tc.status || strings.Contains(withoutID, "4539") || (tc.status == 403 && !blocked) {
 				t.Errorf("%s, %s, own %v: %d %s after %d calls", endpoint, tc.action, tc.own, resp.status, resp.body, calls.count())
 			}
 			if tc.action == "block" && !strings.Contains(resp.body, "pii-house") {
