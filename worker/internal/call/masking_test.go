@@ -158,9 +158,7 @@ func TestSensitiveValueBlocksReroutesOrFlagsRequestAsPolicySpecifies(t *testing.
 			}})
 			resp := f.do(testRequest{endpoint: endpoint, body: `{"model":"solo","max_tokens":50,"messages":[{"role":"user","content":"4539148803436467"}]}`})
 			blocked := calls.count() == 0 && strings.Contains(resp.body, "content_blocked")
-			// The request ID is random and may contain the card's first digits.
-			withoutID := regexp.MustCompile(`req_[0-9a-f]+`).ReplaceAllString(resp.body, "")
-			if resp.status != tc.status || strings.Contains(withoutID, "4539") || (tc.status == 403 && !blocked) {
+			if resp.status != tc.status || revealsCardNumber(resp.body) || (tc.status == 403 && !blocked) {
 				t.Errorf("%s, %s, own %v: %d %s after %d calls", endpoint, tc.action, tc.own, resp.status, resp.body, calls.count())
 			}
 			if tc.action == "block" && !strings.Contains(resp.body, "pii-house") {
@@ -275,7 +273,7 @@ func TestResponseBlockedByPolicyIsWithheldButStillCharged(t *testing.T) {
 			f := newFixture(t, fixtureOptions{main: up, editTenant: withMasking(manifest.Masking{Profile: "pci", Responses: "block"})})
 			resp := f.do(testRequest{body: fmt.Sprintf(`{"model":"solo","stream":%v,"messages":[{"role":"user","content":"hi"}]}`, stream)})
 			r := f.lastReceipt(1)
-			if resp.errorCode() != "content_blocked" || strings.Contains(resp.body, "4539") || r.Outcome != bulkhead.RefusedPolicy || r.Code != "content_blocked" || r.Usage.Total() == 0 {
+			if resp.errorCode() != "content_blocked" || revealsCardNumber(resp.body) || r.Outcome != bulkhead.RefusedPolicy || r.Code != "content_blocked" || r.Usage.Total() == 0 {
 				t.Errorf("stream %v: %d %s, %s", stream, resp.status, resp.body, describeReceipt(r))
 			}
 		}
@@ -290,4 +288,11 @@ func TestUnknownModelNameIsMaskedInLog(t *testing.T) {
 			t.Errorf("%s is logged as %q", model, r.RequestedModel)
 		}
 	}
+}
+
+// revealsCardNumber reports whether a response contains the first digits of the test card outside of its
+// request ID, which is random and may contain them too.
+func revealsCardNumber(body string) bool {
+	withoutID := regexp.MustCompile(`req_[0-9a-f]+`).ReplaceAllString(body, "")
+	return strings.Contains(withoutID, "4539")
 }
